@@ -1,4 +1,6 @@
-//! The kernel's state together with each feature's. [`Core`](crate::Core) keeps the recovery machine beside it.
+//! The state of the kernel together with that of the features.
+//!
+//! The state machine of recoveries is not part of it: [`Core`](crate::Core) keeps that separately.
 
 use std::mem::take;
 
@@ -16,41 +18,49 @@ use crate::{
     types::{rules::Rules, stored::Stored},
 };
 
-/// See the [module](self).
+/// The registry's knowledge of the cluster: the state of the kernel and of the features.
 #[derive(Clone, Debug)]
 pub struct Cluster {
     /// Membership, nodes and their instances.
     pub kernel: KernelState,
     /// The zone under maintenance.
     pub maintenance: Maintenance,
-    /// The last upgrade.
+    /// The current or last upgrade.
     pub upgrades: Upgrades,
     /// The desired number of observers.
     pub scaling: Scaling,
+    /// Which nodes are kept as spares, and which spares have stalled.
     pub(crate) spares: Spares,
+    /// The data of removed nodes that is still on disk.
     pub(crate) retention: Retention,
+    /// How far back the chain's blocks are meant to be available.
     pub(crate) floor: Floor,
+    /// The restoration of missing blocks, and the losses that were accepted.
     pub(crate) restoration: Restoration,
+    /// The newest verified backups.
     pub(crate) backups: Backups,
+    /// How far the backup archive is behind the chain.
     pub(crate) archive_lag: ArchiveLag,
 }
 
 impl Cluster {
-    /// Returns the state that a store holds.
+    /// Rebuilds the state from the contents of the store.
     pub(crate) fn restored(
         mut stored: Stored,
         rules: &Rules,
         wall_ms: u64,
     ) -> Result<Self, GenesisError> {
-        let observers = stored
+        let managed_observers = stored
             .managed
             .values()
             .filter(|record| record.observer)
             .count();
+
+        // Each feature takes its part out of `stored`. The kernel comes last and consumes the rest.
         let mut cluster = Self {
             maintenance: Maintenance::restored(stored.maintenance.take()),
             upgrades: Upgrades::restored(stored.upgrade.take(), stored.seen_releases.take()),
-            scaling: Scaling::restored(stored.observers, observers, &rules.observers),
+            scaling: Scaling::restored(stored.observers, managed_observers, &rules.observers),
             spares: Spares::default(),
             retention: Retention::restored(
                 take(&mut stored.kept).into_values(),
@@ -63,11 +73,13 @@ impl Cluster {
             archive_lag: ArchiveLag::default(),
             kernel: KernelState::restored(stored, rules, wall_ms)?,
         };
+
         cluster.publish_feature_requests();
         Ok(cluster)
     }
 
-    /// Hands the features' claims to the kernel. It must follow each change of a feature, or the kernel would act on old claims.
+    /// Copies the features' current requests into the kernel, which cannot read the features. This
+    /// must be called after each change of a feature, or the kernel would act on stale requests.
     pub(crate) fn publish_feature_requests(&mut self) {
         self.kernel.feature_requests = FeatureRequests {
             cordon: self.maintenance.cordon_request(),

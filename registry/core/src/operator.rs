@@ -1,4 +1,7 @@
 //! Dispatches the calls of operators to the kernel and the features.
+//!
+//! Most calls only check the request and change the desired state. The reconciler then does the
+//! work, so the response reports the decision together with the work that is still in progress.
 
 use axolotl_common::{
     NodeId,
@@ -7,6 +10,7 @@ use axolotl_common::{
 };
 
 use crate::{
+    Now,
     cluster::Cluster,
     features::{
         history::{expiry, handover, types::DataStep},
@@ -20,7 +24,7 @@ use crate::{
             lifecycle::{Managed, Starter},
         },
         observe::{access, fences, snapshot},
-        planner::{self, observed::Seat},
+        planner,
         recovery::Recovery,
     },
     planning,
@@ -39,7 +43,7 @@ use crate::{
     },
 };
 
-/// Handles calls of operators.
+/// Handles one call of an operator.
 pub(crate) struct Operator<'a> {
     pub(crate) cluster: &'a mut Cluster,
     pub(crate) recovery: &'a Recovery,
@@ -53,32 +57,37 @@ impl Operator<'_> {
         planning::plan(self.cluster, now, fence)
     }
 
-    /// Returns the answer to an operator's call: the decision, and the work in progress.
-    pub(crate) fn plan_response(&mut self, decided: &ClusterEvent) -> PlanResponse {
-        self.out.event(decided);
+    /// Emits a decision as an event, wakes the reconciler, and returns the response to the call.
+    pub(crate) fn plan_response(&mut self, decision: &ClusterEvent) -> PlanResponse {
+        self.out.event(decision);
         self.out.push(Effect::Replan);
-        self.response(decided)
+        self.build_response(decision)
     }
 
-    /// Carries out what was decided about a maintenance, and asks for the heartbeats that it will wait for.
+    /// Applies a decision about the maintenance of a zone. A decision without a reservation changes
+    /// nothing, and is only reported to the caller.
     pub(crate) fn maintain(&mut self, (event, reservation): Decided) -> PlanResponse {
-        let decided = ClusterEvent::Maintenance(event);
+        let decision = ClusterEvent::Maintenance(event);
         let Some(reservation) = reservation else {
-            return self.response(&decided);
+            return self.build_response(&decision);
         };
+
         self.cluster.maintenance.request(reservation, self.out);
         self.cluster.publish_feature_requests();
+
+        // The maintenance waits for heartbeats that are newer than this request, so ask for them.
         self.cluster.kernel.nodes.probe(self.out);
-        self.plan_response(&decided)
+        self.plan_response(&decision)
     }
 
-    fn response(&mut self, decided: &ClusterEvent) -> PlanResponse {
+    /// Returns the response to a call: the decision, and the work in progress.
+    fn build_response(&mut self, decision: &ClusterEvent) -> PlanResponse {
         let plan = self.plan();
         let chain = self.cluster.kernel.membership.chain();
         PlanResponse {
-            code: decided.code().to_owned(),
-            data: decided.data(),
-            message: decided.to_string(),
+            code: decision.code().to_owned(),
+            data: decision.data(),
+            message: decision.to_string(),
             target_nodes: self.cluster.kernel.membership.target(),
             voting_nodes: chain.map_or(0, |chain| chain.validators.len()),
             plan: plan.shown(),
@@ -87,31 +96,42 @@ impl Operator<'_> {
 
     /// Sets the desired number of validators.
     pub(crate) fn scale(&mut self, target: usize) -> Result<PlanResponse, CallError> {
-        let Some(chain) = self.cluster.kernel.membership.chain() else {
+        let kernel = &mut self.cluster.kernel;
+        let Some(chain) = kernel.membership.chain() else {
             return Err(CallRefusal::StillForming.into());
         };
+        // On a chain with owners, the number of seats changes only by a proposal to the owners.
         if chain.validators.ownership().is_some() {
             return Err(CallRefusal::from(OwnerRefusal::Owned).into());
         }
-        let rules = &self.cluster.kernel.rules;
-        let (min, max, setting) = (rules.min_nodes, rules.max_nodes, rules.target_nodes);
+        let min = kernel.rules.min_nodes;
+        let max = kernel.rules.max_nodes;
         if !(min..=max).contains(&target) {
             return Err(CallRefusal::Limits { target, min, max }.into());
         }
-        let n = chain.validators.len();
+
+        let current_validators = chain.validators.len();
         let delay_s = chain.document.axolotl().change_delay().as_secs();
-        self.cluster
-            .kernel
-            .membership
-            .set_target(StoredTarget { target, setting }, self.out);
-        let observed = snapshot::observe(&self.cluster.kernel, self.out.at.now, None);
-        let down = |seat: &&Seat| !seat.condition.votes();
-        let failed = observed.seats.iter().filter(down);
+        let stored_target = StoredTarget {
+            target,
+            setting: kernel.rules.target_nodes,
+        };
+        kernel.membership.set_target(stored_target, self.out);
+
+        // The set does not grow while a validator is down, so the response names those that are.
+        let observed = snapshot::observe(kernel, self.out.at.now, None);
+        let failed = observed
+            .seats
+            .iter()
+            .filter(|seat| !seat.condition.votes())
+            .map(|seat| seat.member.node_id.clone())
+            .collect();
+
         Ok(self.plan_response(&ClusterEvent::Scaled {
-            have: n,
+            have: current_validators,
             wanted: target,
             delay_s,
-            failed: failed.map(|seat| seat.member.node_id.clone()).collect(),
+            failed,
         }))
     }
 
@@ -122,14 +142,16 @@ impl Operator<'_> {
         }
     }
 
-    /// Gives every node another release, one after the other.
+    /// Starts a rolling upgrade of the managed nodes to `release`.
     pub(crate) fn upgrade(
         &mut self,
         request: &UpgradeRequest,
         release: String,
     ) -> Result<PlanResponse, CallError> {
         let event = self.upgrader().begin(request, release)?;
-        // A value of the setting that still waits must not undo the operator's choice later.
+
+        // The registry's settings may name a release whose upgrade has not started yet. Mark that
+        // release as handled, or it would later replace the one that the operator has chosen.
         self.cluster.upgrades.declared.settle(self.out);
         Ok(self.plan_response(&ClusterEvent::Upgrade(event)))
     }
@@ -143,125 +165,138 @@ impl Operator<'_> {
         Ok(self.plan_response(&ClusterEvent::Upgrade(event)))
     }
 
-    /// Sets the number of observers that run at least.
+    /// Sets the minimum number of observers.
     pub(crate) fn scale_observers(&mut self, requested: usize) -> Result<PlanResponse, CallError> {
-        let decided = scaling::request_observers(self.cluster, requested, self.out)?;
-        Ok(self.plan_response(&ClusterEvent::Observers(decided)))
+        let event = scaling::request_observers(self.cluster, requested, self.out)?;
+        Ok(self.plan_response(&ClusterEvent::Observers(event)))
     }
 
-    /// Removes a node from the validators, and then stops it.
+    /// Marks a node to be drained or deleted. The reconciler then takes the node out of the
+    /// validator set, if it has a seat, and stops it.
     pub(crate) fn leave(
         &mut self,
         label: &NodeId,
         how: Leaving,
     ) -> Result<PlanResponse, CallError> {
-        let observed = snapshot::observe(&self.cluster.kernel, self.out.at.now, None);
-        let Some(node) = self.cluster.kernel.nodes.all().get(label) else {
+        let now = self.out.at.now;
+        let kernel = &self.cluster.kernel;
+        let observed = snapshot::observe(kernel, now, None);
+
+        let Some(node) = kernel.nodes.all().get(label) else {
             let node = label.clone();
             return Err(CallRefusal::NoSuchNode { node }.into());
         };
-        if self.cluster.kernel.membership.chain().is_none() {
+        if kernel.membership.chain().is_none() {
             return Err(CallRefusal::StillForming.into());
         }
         if let Err(lack) = planner::may_leave(&observed, label) {
             let label = label.clone();
             return Err(CallRefusal::Quorum { label, lack }.into());
         }
-        let is_member = self
-            .cluster
-            .kernel
-            .membership
-            .has_or_gets_seat(&node.record.public_key);
-        let is_removed = node.record.leaving == Some(Leaving::Delete)
-            && self.cluster.kernel.has_lost_admission(&node.record);
+
+        let key = node.record.public_key;
+        let has_or_gets_seat = kernel.membership.has_or_gets_seat(&key);
+
+        // The mark `Delete` is what keeps a deleted or barred node out. Replacing it with `Drain`
+        // would admit the node again.
+        let is_deleted =
+            node.record.leaving == Some(Leaving::Delete) && kernel.has_lost_admission(&node.record);
+        let departure = if is_deleted || access::is_barred(kernel, &key) {
+            Leaving::Delete
+        } else {
+            how
+        };
         let record = NodeRecord {
-            // A drain must not lift a bar, nor admit a removed node again.
-            leaving: Some(
-                if is_removed || access::is_barred(&self.cluster.kernel, &node.record.public_key) {
-                    Leaving::Delete
-                } else {
-                    how
-                },
-            ),
+            leaving: Some(departure),
             ..node.record.clone()
         };
-        let key = record.public_key;
         self.cluster.kernel.nodes.put(record, self.out);
+
+        // A deleted node no longer counts in deciding how much history the chain should have.
         if how == Leaving::Delete {
             self.cluster.floor.release(|node| *node == key, self.out);
         }
         self.out.push(Effect::NotifyStreams);
-        let verdicts = self.cluster.kernel.verdicts(self.out.at.now);
+
+        // The response warns if historical state exists only on this node.
+        let verdicts = self.cluster.kernel.verdicts(now);
         let unique_state = handover::unique_state(&self.cluster.kernel, label, &verdicts);
         Ok(self.plan_response(&ClusterEvent::Leaving {
             node: label.clone(),
             how,
-            votes: is_member,
+            votes: has_or_gets_seat,
             unique_state,
         }))
     }
 
-    /// Returns the managed node of a label; `None` for a node that others run.
-    fn managed(&self, label: &NodeId) -> Result<Option<&Managed>, CallRefusal> {
-        let fleet = &self.cluster.kernel.fleet;
-        match (
-            self.cluster.kernel.nodes.all().get(label),
-            fleet.managed().get(label),
-        ) {
-            (Some(node), _) => Ok(fleet.managed_of(&node.record)),
-            (None, Some(unregistered)) => Ok(Some(unregistered)),
-            (None, None) => Err(CallRefusal::NoSuchNode {
+    /// Returns the managed node with this label, which need not have registered yet. Returns `None`
+    /// for a registered node that the registry does not manage.
+    fn find_managed(&self, label: &NodeId) -> Result<Option<&Managed>, CallRefusal> {
+        let kernel = &self.cluster.kernel;
+        if let Some(node) = kernel.nodes.all().get(label) {
+            return Ok(kernel.fleet.managed_of(&node.record));
+        }
+
+        match kernel.fleet.managed().get(label) {
+            Some(unregistered) => Ok(Some(unregistered)),
+            None => Err(CallRefusal::NoSuchNode {
                 node: label.clone(),
             }),
         }
     }
 
-    /// Starts a node that was stopped or drained, or that waits out its back-off.
+    /// Has the reconciler start a node that was stopped or drained, or that is in its back-off.
     pub(crate) fn start(&mut self, label: &NodeId) -> Result<PlanResponse, CallError> {
-        let (node, now) = (label.clone(), self.out.at.now);
+        let node = label.clone();
+        let now = self.out.at.now;
+
         let is_startable =
             |managed: &&Managed| matches!(managed.starter(), Starter::Registry | Starter::Operator);
-        let Some(managed) = self.managed(label)?.filter(is_startable) else {
+        let Some(managed) = self.find_managed(label)?.filter(is_startable) else {
             return Err(CallRefusal::NotStartable { node }.into());
         };
         if managed.is_running() {
             return Err(CallRefusal::AlreadyRunning { node }.into());
         }
-        let fence = match self.cluster.kernel.provenance.is_unconfirmed() {
-            true => self.cluster.kernel.lapsed(now),
-            false => fences::fence(&self.cluster.kernel, self.recovery, now),
-        };
-        if let Some(why) = fence.or(self
-            .cluster
-            .kernel
-            .fleet
-            .is_shut_down()
-            .then_some(Fence::ShuttingDown))
-        {
+        if let Some(why) = self.fence_against_starts(now) {
             return Err(CallRefusal::StartFenced { why }.into());
         }
-        let instance = managed.record.label.clone();
-        let record = self
-            .cluster
-            .kernel
-            .nodes
-            .all()
-            .get(label)
-            .map(|node| &node.record);
-        if let Some(record) = record.filter(|record| record.leaving.is_some()) {
+        let instance_label = managed.record.label.clone();
+
+        // Clear the mark of a drain or deletion, or the node would be stopped again.
+        let kernel = &mut self.cluster.kernel;
+        if let Some(registered) = kernel.nodes.all().get(label)
+            && registered.record.leaving.is_some()
+        {
             let record = NodeRecord {
                 leaving: None,
-                ..record.clone()
+                ..registered.record.clone()
             };
-            self.cluster.kernel.nodes.put(record, self.out);
+            kernel.nodes.put(record, self.out);
         }
-        self.cluster.kernel.fleet.revive(&instance, self.out);
-        self.cluster.kernel.fleet.hands_off(now, START_GRACE);
+        kernel.fleet.revive(&instance_label, self.out);
+
+        // The operator may be starting several nodes one by one, so replace none for a moment.
+        kernel.fleet.hands_off(now, START_GRACE);
         Ok(self.plan_response(&ClusterEvent::StartRequested { node }))
     }
 
-    /// Returns the instance of a node that is to be killed, so that somebody sees the network heal: on development chains
-    /// only.
+    /// Returns the reason why no node may be started at present, if there is one.
+    fn fence_against_starts(&self, now: Now) -> Option<Fence> {
+        let kernel = &self.cluster.kernel;
+
+        // A registry with a restored or adopted store must be able to start the validators, because
+        // its takeover needs their answers. So of all fences only a lapsed lease applies to it.
+        let fence = if kernel.provenance.is_unconfirmed() {
+            kernel.lapsed(now)
+        } else {
+            fences::fence(kernel, self.recovery, now)
+        };
+        fence.or(kernel.fleet.is_shut_down().then_some(Fence::ShuttingDown))
+    }
+
+    /// Checks a request to kill a node, and returns the instance for the shell to kill. The request
+    /// serves to demonstrate healing, and is allowed on development chains only.
     pub(crate) fn kill(&mut self, label: &NodeId) -> Result<(PlanResponse, Instance), CallError> {
         let node = label.clone();
         let Some(chain) = self.cluster.kernel.membership.chain() else {
@@ -271,122 +306,145 @@ impl Operator<'_> {
         if chain_id.0 != DEV_CHAIN_ID {
             return Err(CallRefusal::RealChain { chain_id, node }.into());
         }
-        let running = self.managed(label)?.and_then(Managed::running_instance);
+
+        let running = self
+            .find_managed(label)?
+            .and_then(Managed::running_instance);
         let Some(instance) = running.cloned() else {
             return Err(CallRefusal::NotRunning { node }.into());
         };
-        let answer = self.plan_response(&ClusterEvent::KillRequested { node });
-        Ok((answer, instance))
+
+        let response = self.plan_response(&ClusterEvent::KillRequested { node });
+        Ok((response, instance))
     }
 
-    /// Decides whether a node may become a validator.
+    /// Approves a node as a possible validator, or revokes its right to become one.
     pub(crate) fn decide(
         &mut self,
         label: &NodeId,
-        standing: Standing,
+        approval: Standing,
     ) -> Result<PlanResponse, CallError> {
-        let Some(node) = self.cluster.kernel.nodes.all().get(label) else {
+        let kernel = &self.cluster.kernel;
+        let Some(node) = kernel.nodes.all().get(label) else {
             let node = label.clone();
             return Err(CallRefusal::NoSuchNode { node }.into());
         };
         let key = &node.record.public_key;
-        if standing == Standing::Approved
-            && self
-                .cluster
-                .kernel
-                .conduct
-                .equivocations()
-                .contains_key(key)
-        {
+        let approves = approval == Standing::Approved;
+
+        // An approval overrides neither a proof of equivocation nor a bar in a final record.
+        if approves && kernel.conduct.equivocations().contains_key(key) {
             let node = label.clone();
             return Err(CallRefusal::Equivocated { node }.into());
         }
-        if standing == Standing::Approved && access::is_expelled(&self.cluster.kernel, key) {
+        if approves && access::is_expelled(kernel, key) {
             return Err(CallRefusal::Barred.into());
         }
-        let is_member = self.cluster.kernel.membership.has_or_gets_seat(key);
-        if is_member && standing == Standing::Revoked {
+
+        let has_or_gets_seat = kernel.membership.has_or_gets_seat(key);
+        if has_or_gets_seat && approval == Standing::Revoked {
             let node = label.clone();
             return Err(CallRefusal::HasSeat { node }.into());
         }
+
         let mut leaving = node.record.leaving;
-        if standing == Standing::Approved {
-            self.check_is_current(&node.record)?;
-            // This cancels a drain that is under way. After that, starting the node brings it back.
-            leaving.take_if(|_| is_member);
+        if approves {
+            self.check_key_is_current(&node.record)?;
+
+            // Approving a validator cancels its drain. Once the node has lost its seat, the drain
+            // is instead undone by starting the node.
+            if has_or_gets_seat {
+                leaving = None;
+            }
         }
+
         let record = NodeRecord {
-            standing,
+            standing: approval,
             leaving,
             ..node.record.clone()
         };
         self.cluster.kernel.nodes.put(record, self.out);
-        // Others are given the addresses of nodes that may vote.
+
+        // The list of peers that nodes receive depends on which nodes may become validators.
         self.out.push(Effect::NotifyStreams);
+
         let node = label.clone();
-        Ok(self.plan_response(&match standing {
+        let decision = match approval {
             Standing::Revoked => ClusterEvent::Revoked { node },
-            _ => ClusterEvent::Approved { node },
-        }))
+            Standing::Approved | Standing::Undecided => ClusterEvent::Approved { node },
+        };
+        Ok(self.plan_response(&decision))
     }
 
-    /// Fails if the operator cannot mean this key: it is down, and was removed or has a successor under another label.
-    fn check_is_current(&self, record: &NodeRecord) -> Result<(), CallRefusal> {
+    /// Checks that the operator can really mean the key in `record` when approving its label.
+    ///
+    /// # Errors
+    /// If the node is down, and either was deleted or has a successor: a node with a new key that
+    /// asked for the same label, and was registered under another.
+    fn check_key_is_current(&self, record: &NodeRecord) -> Result<(), CallRefusal> {
+        let kernel = &self.cluster.kernel;
         let node = record.label.clone();
-        let health = self
-            .cluster
-            .kernel
+
+        let node_state = kernel
             .verdicts(self.out.at.now)
             .get(&node)
             .map(|verdict| verdict.state);
-        if matches!(
-            health,
+        let is_running = matches!(
+            node_state,
             Some(NodeState::Healthy | NodeState::Syncing | NodeState::Unreachable)
-        ) {
+        );
+        if is_running {
             return Ok(());
         }
-        match self
-            .cluster
-            .kernel
+
+        let newest_successor = kernel
             .nodes
             .namesakes(record)
-            .max_by_key(|later| later.number)
-        {
-            Some(later) => Err(CallRefusal::EarlierKey {
+            .max_by_key(|successor| successor.number);
+        if let Some(successor) = newest_successor {
+            return Err(CallRefusal::EarlierKey {
                 node,
-                now: later.label.clone(),
-            }),
-            // Approving a barred node lifts the bar.
-            None if health.is_none()
-                && record.leaving == Some(Leaving::Delete)
-                && record.standing != Standing::Revoked =>
-            {
-                Err(CallRefusal::NoSuchNode { node })
-            }
-            None => Ok(()),
+                now: successor.label.clone(),
+            });
         }
+
+        // Only a tombstone is left of a deleted node. But one that was also revoked is barred, and
+        // must stay approvable, because an approval is how the operator lifts that bar.
+        let is_tombstone = node_state.is_none() && record.leaving == Some(Leaving::Delete);
+        if is_tombstone && record.standing != Standing::Revoked {
+            return Err(CallRefusal::NoSuchNode { node });
+        }
+        Ok(())
     }
 
-    /// Releases the data of a removed node.
+    /// Releases the retained data of a removed node, so that the reconciler erases it. With `force`
+    /// this is done even if the data is still needed.
     pub(crate) fn prune(&mut self, label: &NodeId, force: bool) -> Result<PlanResponse, CallError> {
-        let data = expiry::release(self.cluster, label, force, self.out.at.now)?;
-        self.cluster.retention.keep(data, self.out);
+        let released_data = expiry::release(self.cluster, label, force, self.out.at.now)?;
+        self.cluster.retention.keep(released_data, self.out);
+
         let node = label.clone();
         Ok(self.plan_response(&ClusterEvent::Data(DataStep::DataReleased { node })))
     }
 
-    /// Stops all managed nodes in order, and starts none any more. Returns the decision.
+    /// Has the reconciler stop all managed nodes, and start none until the registry restarts.
+    /// Returns the decision, which lists the nodes in the order in which they will be stopped.
     pub(crate) fn shut_down(&mut self) -> Notice {
         self.cluster.kernel.fleet.shut_down(self.out);
         self.out.push(Effect::Replan);
-        let actions = self.plan().actions;
-        let stopping = actions.into_iter().filter_map(|action| match action {
-            Action::Stop(label) => Some(label),
-            _ => None,
-        });
-        let stopping = stopping.collect();
-        let decided = ClusterEvent::ShuttingDown { stopping };
-        self.out.event(&decided);
-        (&decided).into()
+
+        let stopping = self
+            .plan()
+            .actions
+            .into_iter()
+            .filter_map(|action| match action {
+                Action::Stop(label) => Some(label),
+                _ => None,
+            })
+            .collect();
+
+        let decision = ClusterEvent::ShuttingDown { stopping };
+        self.out.event(&decision);
+        (&decision).into()
     }
 }

@@ -1,4 +1,8 @@
 //! Makes a plan by calling the rules of the kernel and of each feature in a fixed order.
+//!
+//! [`observe`] takes a snapshot of the cluster, and [`decide`] derives the plan from that snapshot
+//! and the desired state. Neither changes anything. [`plan`] calls both, and also updates the state
+//! that planning tracks over time, such as which spares have stalled.
 
 use axolotl_common::NodeId;
 
@@ -37,27 +41,31 @@ use crate::{
     },
 };
 
-/// The input of a plan.
+/// The observed state from which a plan is made.
 #[derive(Clone, Debug)]
 pub(crate) struct Snapshot {
+    /// Seats, candidates, instances and inhibitors, as the kernel observes them.
     pub(crate) kernel: Observed,
-    /// Data of removed nodes.
+    /// Removed nodes whose data is still on disk.
     pub(crate) kept: Vec<KeptInstance>,
-    /// Observers that the registry started, and how many there are to be.
+    /// The observers that the registry has started, and their desired number.
     pub(crate) observers: ObserverFleet,
-    /// The upgrade under way.
+    /// The upgrade in progress.
     pub(crate) rollout: Option<Rollout>,
+    /// What limits the addition of spares.
     pub(crate) spares: SpareLimits,
 }
 
 /// Returns what the kernel and the features observe.
 pub(crate) fn observe(cluster: &Cluster, now: Now, fence: Option<Fence>) -> Snapshot {
-    let (mut kernel, verdicts) = (
-        snapshot::observe(&cluster.kernel, now, fence),
-        cluster.kernel.verdicts(now),
-    );
+    let mut kernel = snapshot::observe(&cluster.kernel, now, fence);
+    let verdicts = cluster.kernel.verdicts(now);
+
+    // A node that the operator has removed is not stopped while other nodes still fetch its blocks
+    // or its pending transactions.
     let is_needed = |label: &mut NodeId| history::is_needed(&cluster.kernel, label, &verdicts);
     kernel.serving = kernel.dismissed.extract_if(.., is_needed).collect();
+
     Snapshot {
         kept: expiry::kept_places(cluster, &verdicts, now),
         observers: load::observers(cluster, &verdicts),
@@ -71,75 +79,91 @@ pub(crate) fn observe(cluster: &Cluster, now: Now, fence: Option<Fence>) -> Snap
 pub(crate) fn plan(cluster: &mut Cluster, now: Now, fence: Option<Fence>) -> Plan {
     steps::follow_turn(cluster, now);
     cluster.publish_feature_requests();
+
     let desired = snapshot::desired(&cluster.kernel);
-    let mut seen = observe(cluster, now, fence.clone());
-    scaling::review_spares(cluster, &desired, &seen.kernel, now);
+    let mut input = observe(cluster, now, fence.clone());
+
+    scaling::review_spares(cluster, &desired, &input.kernel, now);
     cluster.publish_feature_requests();
-    // The review may have cleared a spare that the snapshot still takes for stalled, and would remove.
-    if seen
+
+    // The review may have found that a stalled spare makes progress again. Observe once more, or
+    // the plan would remove that spare because of the outdated snapshot.
+    let shows_stalled_spare = input
         .kernel
         .places
         .iter()
-        .any(|place| place.useless == Some(Removal::Stalled))
-    {
-        seen = observe(cluster, now, fence);
+        .any(|instance| instance.useless == Some(Removal::Stalled));
+    if shows_stalled_spare {
+        input = observe(cluster, now, fence);
     }
-    let (mut surplus, verdicts) = (
-        planner::surplus(&desired, &seen.kernel),
-        cluster.kernel.verdicts(now),
-    );
+
+    track_surplus(cluster, &desired, &mut input.kernel, now);
+    decide(&desired, &input, now)
+}
+
+/// Records which nodes are surplus, and notes in `observed` since when each has been. The planner
+/// needs that time, because it removes a surplus node only after a grace period.
+fn track_surplus(cluster: &mut Cluster, desired: &Desired, observed: &mut Observed, now: Now) {
+    let mut surplus = planner::surplus(desired, observed);
+
+    // The kernel does not know that a feature may still need a node: as a source of blocks or
+    // pending transactions, or to take its seat back after a maintenance.
+    let verdicts = cluster.kernel.verdicts(now);
     surplus.retain(|label| {
         !history::is_needed(&cluster.kernel, label, &verdicts)
             && !cluster.maintenance.expects_back(label)
     });
     cluster.kernel.fleet.set_surplus(surplus, now);
-    for candidate in &mut seen.kernel.candidates {
-        candidate.surplus_since = cluster
-            .kernel
-            .fleet
-            .surplus()
-            .get(&candidate.label)
-            .copied();
+
+    let surplus_since = cluster.kernel.fleet.surplus();
+    for candidate in &mut observed.candidates {
+        candidate.surplus_since = surplus_since.get(&candidate.label).copied();
     }
-    decide(&desired, &seen, now)
 }
 
-/// Returns the plan. A pure function of its arguments.
-pub(crate) fn decide(desired: &Desired, seen: &Snapshot, now: Now) -> Plan {
-    let (observed, rollout, mut plan) = (&seen.kernel, seen.rollout.as_ref(), Plan::default());
-    let (permits, restart) = (
-        &Permits::of(desired, observed, now),
-        rollout.and_then(Rollout::restart),
-    );
+/// Returns the plan, as a pure function of the desired and the observed state.
+pub(crate) fn decide(desired: &Desired, input: &Snapshot, now: Now) -> Plan {
+    let observed = &input.kernel;
+    let rollout = input.rollout.as_ref();
+    let permits = &Permits::of(desired, observed, now);
     let view = View {
         desired,
         observed,
         permits,
-        restart,
+        restart: rollout.and_then(Rollout::restart),
         now,
     };
+
+    let mut plan = Plan::default();
     if desired.shutdown {
         planner::shut_down(observed, &mut plan);
     } else if let Some(fence) = permits.fence() {
         plan.waiting.push(Waiting::Fenced(fence.clone()));
-        // A release that crashes at startup sends no heartbeats, which looks like a registry that is cut off.
+
+        // If the validators' release crashes at startup, no heartbeats arrive, and the registry
+        // concludes that it is cut off. An upgrade must still be able to replace that release.
         if *fence == Fence::CutOff {
             turns::revive(rollout, &mut plan);
         }
+
+        // Some fences allow nodes to be restarted with their data. The permits decide that.
         planner::start_down(view, &mut plan);
-    } else if let Some(forming) = &observed.forming {
-        planner::form(view, forming, &mut plan);
+    } else if let Some(formation) = &observed.forming {
+        planner::form(view, formation, &mut plan);
     } else {
+        // Actions are performed in the order of the plan, so repairs come before routine work.
         turns::revive(rollout, &mut plan);
         planner::heal(view, &mut plan);
         evacuation::evacuate(view, &mut plan);
-        spares::maintain(view, seen.spares, &mut plan);
+        spares::maintain(view, input.spares, &mut plan);
+
         if view.may(Operation::Remove, &mut plan) {
             planner::remove_useless(view, &mut plan);
-            expiry::plan(&seen.kept, now, &mut plan);
+            expiry::plan(&input.kept, now, &mut plan);
             planner::remove_surplus(view, &mut plan);
         }
-        observers::scale(view, &seen.observers, &mut plan);
+
+        observers::scale(view, &input.observers, &mut plan);
         turns::roll_out(view, rollout, &mut plan);
     }
     plan

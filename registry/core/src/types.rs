@@ -1,4 +1,8 @@
 //! Plain data: settings, stored records, reasons, events and effects.
+//!
+//! The serialized names of fields and variants are released: they are keys in the store, fields of
+//! the API's JSON, and the stable codes of docs/codes.md. Where the Rust identifier differs from
+//! the released name, a `rename` attribute keeps the released one.
 
 pub mod admin_call;
 pub mod call;

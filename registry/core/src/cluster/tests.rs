@@ -171,7 +171,7 @@ fn beat_reaching(state: &mut Cluster, now: Now, i: u8, height: u64, others: &[u8
 }
 
 #[test]
-fn the_head_is_what_more_validators_say_than_may_lie() {
+fn the_head_is_the_highest_height_reported_by_more_validators_than_can_be_faulty() {
     const LIE: u64 = 1 << 60;
     let table: [(u8, &[u64], u64); 11] = [
         (1, &[7], 7),
@@ -204,7 +204,7 @@ fn the_head_is_what_more_validators_say_than_may_lie() {
 }
 
 #[test]
-fn a_liar_does_not_keep_a_learner_from_being_level() {
+fn a_falsely_high_reported_height_does_not_keep_a_learner_from_counting_as_caught_up() {
     let mut state = state(4);
     for (i, height) in [(1, 100), (2, 101), (3, 101), (4, 1 << 60)] {
         beat(&mut state, AT, i, height);
@@ -222,7 +222,7 @@ fn a_liar_does_not_keep_a_learner_from_being_level() {
 }
 
 #[test]
-fn news_of_a_validator_is_its_own_report_or_that_of_peers_and_grows_old() {
+fn a_validator_counts_as_recently_seen_for_a_while_after_it_or_a_peer_reports_it() {
     let mut state = state(4);
     let at = |seconds| AT + Duration::from_secs(seconds);
     for i in 1..=4 {
@@ -354,7 +354,7 @@ fn not_voting() -> Cluster {
 }
 
 #[test]
-fn a_member_whose_votes_do_not_arrive_is_shown_and_not_counted_on_and_not_replaced() {
+fn a_validator_with_missing_votes_is_flagged_and_not_counted_but_not_yet_replaced() {
     let mut state = not_voting();
     assert_eq!(review(&mut state, AT), [], "reported once");
     assert_eq!(votes_shown(&state, AT, 4), (false, Some("not_voting")));
@@ -400,7 +400,7 @@ fn a_member_whose_votes_do_not_arrive_is_shown_and_not_counted_on_and_not_replac
 }
 
 #[test]
-fn only_fresh_reports_of_level_members_of_the_epoch_count() {
+fn missing_votes_count_only_if_recently_reported_by_caught_up_validators_of_the_epoch() {
     type Spoil = fn(&mut Heartbeat);
     let spoilt: [(&str, Spoil); 2] = [
         ("it fetches blocks", |beat| beat.syncing = true),
@@ -423,7 +423,7 @@ fn only_fresh_reports_of_level_members_of_the_epoch_count() {
 }
 
 #[test]
-fn a_member_that_is_not_heard_any_more_is_left_out_silently() {
+fn the_missing_votes_flag_is_cleared_without_an_event_when_heartbeats_stop_too() {
     let mut state = not_voting();
     let later = AT + Duration::from_secs(16);
     for i in 1..=3 {
@@ -434,7 +434,7 @@ fn a_member_that_is_not_heard_any_more_is_left_out_silently() {
 }
 
 #[test]
-fn more_reports_than_a_record_names_members_are_refused() {
+fn a_heartbeat_with_more_vote_reports_than_the_maximum_of_validators_is_refused() {
     let mut state = state(4);
     beat(&mut state, AT, 1, 100);
     let (_, mut beat) = state
@@ -513,7 +513,7 @@ fn proposal_faults_are_shown_as_other_validators_report_them() {
 }
 
 #[test]
-fn what_seems_to_be_silent_stays_while_a_validator_runs_nobody_knows_where() {
+fn a_silent_instance_is_not_removed_while_a_validator_has_no_known_instance() {
     let mut state = state(4);
 
     for number in [1, 2, 3, 6] {
@@ -534,7 +534,7 @@ fn what_seems_to_be_silent_stays_while_a_validator_runs_nobody_knows_where() {
 }
 
 #[test]
-fn a_validator_that_has_not_registered_with_this_store_is_no_surplus() {
+fn a_validator_missing_from_a_restored_store_is_not_treated_as_surplus() {
     let mut state = state(4);
     state.kernel.fleet.enable();
     let record = ManagedRecord::new(4, InstanceOrigin::Registry);
@@ -602,7 +602,7 @@ fn a_node_that_is_restarted_for_an_upgrade_stays_a_candidate() {
 }
 
 #[test]
-fn a_validator_that_the_store_lacks_keeps_the_label_of_its_record() {
+fn a_validator_missing_from_the_store_registers_under_its_label_in_the_epoch_record() {
     let mut state = state(4);
     // The store is a copy from before node3 came; another process of the registry's runs it.
     state.kernel.nodes.forget(&NodeId::numbered(3));
@@ -636,7 +636,7 @@ fn a_validator_that_the_store_lacks_keeps_the_label_of_its_record() {
 }
 
 #[test]
-fn a_stranger_cannot_vouch_for_a_silent_validator() {
+fn an_unapproved_nodes_report_does_not_keep_a_silent_validator_from_failing() {
     for (standing, expected) in [
         (Standing::Undecided, NodeState::Failed),
         (Standing::Approved, NodeState::Unreachable),

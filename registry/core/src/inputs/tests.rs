@@ -202,7 +202,7 @@ fn live(
 }
 
 #[test]
-fn a_process_goes_on_from_every_prefix_of_the_writes() {
+fn a_restarted_registry_completes_setup_after_a_crash_at_any_store_write() {
     for left in 0.. {
         let mut disk = Disk {
             stored: Stored::default(),
@@ -238,7 +238,7 @@ fn running(machine: &[ListedInstance]) -> Vec<u64> {
 
 /// A copy of the store beside the living registry, and a site that was stopped as a whole: in both no node runs.
 #[test]
-fn until_validators_call_only_nodes_whose_data_is_there_are_started() {
+fn until_enough_validators_register_only_nodes_with_existing_data_are_started() {
     let mut disk = Disk {
         stored: Stored::default(),
         left: usize::MAX,
@@ -276,7 +276,7 @@ fn until_validators_call_only_nodes_whose_data_is_there_are_started() {
 }
 
 #[test]
-fn a_node_that_ends_before_any_validator_called_is_started_again() {
+fn a_node_that_crashes_before_any_validator_registers_is_restarted_after_a_delay() {
     let mut disk = Disk {
         stored: Stored::default(),
         left: usize::MAX,
@@ -302,7 +302,7 @@ fn a_node_that_ends_before_any_validator_called_is_started_again() {
 }
 
 #[test]
-fn a_start_that_is_reported_late_does_not_hide_who_stopped_the_node() {
+fn a_late_start_event_does_not_make_an_ordered_stop_look_like_a_manual_stop() {
     let mut disk = Disk {
         stored: Stored::default(),
         left: usize::MAX,
@@ -330,7 +330,7 @@ fn a_start_that_is_reported_late_does_not_hide_who_stopped_the_node() {
 }
 
 #[test]
-fn a_number_has_one_record_and_an_old_ballot_none() {
+fn the_store_refuses_a_second_record_for_an_epoch_and_a_record_of_an_old_ballot() {
     let mut disk = Disk {
         stored: Stored::default(),
         left: usize::MAX,

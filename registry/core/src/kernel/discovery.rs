@@ -1,4 +1,7 @@
-//! The answers to `/discover`, `/health`, `/membership` and `/tokens`, and the peers of a directive.
+//! Builds the answers to `/discover`, `/health`, `/membership` and `/tokens`, and the lists of
+//! admitted and barred peers that directives carry.
+
+use std::time::Duration;
 
 use axolotl_common::{
     Frontier, NodeId, PublicKey,
@@ -24,37 +27,49 @@ use crate::{
     },
 };
 
-/// Heartbeat interval of a node for which the registry waits.
-const AWAITED_INTERVAL: std::time::Duration = std::time::Duration::from_millis(250);
+/// Heartbeat interval of a node for which the registry waits. It is short, so that the registry
+/// learns quickly when the node has caught up or votes.
+const AWAITED_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Whether the registry waits for this node to catch up, or to vote.
+/// Returns whether the registry waits for a node to catch up, or to vote.
 fn is_awaited(state: &KernelState, node: &Node) -> bool {
     if state.membership.chain().is_none() {
         return false;
     }
-    if state.membership.has_or_gets_seat(&node.record.public_key) {
-        return !node.live.beat.as_ref().is_some_and(|(_, beat)| beat.voting);
+    let record = &node.record;
+
+    if state.membership.has_or_gets_seat(&record.public_key) {
+        let is_voting = node.live.beat.as_ref().is_some_and(|(_, beat)| beat.voting);
+        return !is_voting;
     }
-    if state.feature_requests.spares.contains(&node.record.label) {
+    if state.feature_requests.spares.contains(&record.label) {
         return candidates::stage(node, Some(NodeState::Healthy)) != CandidateStage::Ready;
     }
-    !node.record.observer && !state.fleet.surplus().contains_key(&node.record.label)
+
+    // Any other node may be needed for a seat, unless it is an observer or surplus.
+    !record.observer && !state.fleet.surplus().contains_key(&record.label)
 }
 
-/// Returns the time within which the next heartbeat is expected, or 0 for the node's own interval. A registry with a shorter
-/// interval than the default must ask for it: it would report nodes as failed between their heartbeats.
+/// Returns the time within which the next heartbeat is expected, or 0 for the node's own interval.
+///
+/// A registry whose interval is shorter than the default must ask for that interval. Otherwise it
+/// would declare nodes failed between their heartbeats.
 fn next_heartbeat_ms(timings: &Timings, is_awaited: bool) -> u64 {
-    let interval = match is_awaited {
-        true => timings.heartbeat_interval.min(AWAITED_INTERVAL),
-        false => timings.heartbeat_interval,
+    let interval = if is_awaited {
+        timings.heartbeat_interval.min(AWAITED_HEARTBEAT_INTERVAL)
+    } else {
+        timings.heartbeat_interval
     };
-    match interval < Timings::PRODUCTION.heartbeat_interval {
-        true => interval.as_millis() as u64,
-        false => 0,
+
+    if interval < Timings::PRODUCTION.heartbeat_interval {
+        interval.as_millis() as u64
+    } else {
+        0
     }
 }
 
-/// Returns the answer to a heartbeat, or to a request for a node's health.
+/// Returns the answer to a heartbeat, or to a request for a node's health. `counted` says whether
+/// the call counted as a heartbeat. Returns `None` if the node is unknown or has departed.
 pub(crate) fn health(
     state: &KernelState,
     now: Now,
@@ -64,32 +79,43 @@ pub(crate) fn health(
     let node = state.nodes.all().get(label)?;
     let verdict = state.verdicts(now).remove(label)?;
     let key = &node.record.public_key;
-    let beat = node.live.beat.as_ref().filter(|_| counted);
-    let head = beat.map(|(_, beat)| Frontier::new(beat.epoch, beat.height));
-    let certificate = state.certified().filter(|one| {
-        let is_behind = head.is_some_and(|head| Frontier::from(*one).is_beyond(&head));
+
+    // The node's position is used only in the answer to its own heartbeat.
+    let head = match &node.live.beat {
+        Some((_, beat)) if counted => Some(Frontier::new(beat.epoch, beat.height)),
+        _ => None,
+    };
+
+    // A present or former validator receives the highest certificate if its chain is behind that
+    // certificate, or contradicts a certified block.
+    let certificate = state.certified().filter(|certificate| {
+        let is_behind = head.is_some_and(|head| Frontier::from(*certificate).is_beyond(&head));
         state.membership.has_named(key)
             && (is_behind || state.certificates.contradiction(key).is_some())
     });
-    let trusted = head.filter(|_| state.is_trusted(&node.record));
+
+    // Only a trusted node is asked for certificates, and learns which nodes are joining.
+    let (wanted_ends, joining) = match head {
+        Some(head) if state.is_trusted(&node.record) => (
+            state.certificates.wanted_from(key, head.epoch),
+            joining_keys(state, now),
+        ),
+        _ => (Vec::new(), Vec::new()),
+    };
+
     Some(HealthResponse {
         proofs: head
             .map(|head| frontier::proofs_for(state, key, head.epoch))
             .unwrap_or_default(),
         held: head.is_some_and(|head| frontier::keeps_holding(state, head.epoch)),
-        wanted_ends: trusted
-            .map(|head| state.certificates.wanted_from(key, head.epoch))
-            .unwrap_or_default(),
+        wanted_ends,
         readers: Vec::new(),
-        joining: match trusted {
-            Some(_) => joining(state, now),
-            None => Vec::new(),
-        },
+        joining,
         certificate: certificate.cloned().map(Box::new),
         node_id: label.clone(),
         counted,
         state: verdict.state,
-        last_seen: crate::types::text::rfc3339(node.live.heard_ms),
+        last_seen: rfc3339(node.live.heard_ms),
         epoch: state
             .membership
             .chain()
@@ -100,19 +126,26 @@ pub(crate) fn health(
     })
 }
 
-/// Returns the keys of the nodes that may get a seat, report, and have not caught up.
-fn joining(state: &KernelState, now: Now) -> Vec<PublicKey> {
+/// Returns the keys of the nodes that may get a seat, send heartbeats, and have not caught up.
+/// Their peers serve their state sync first.
+fn joining_keys(state: &KernelState, now: Now) -> Vec<PublicKey> {
     let is_joining = |node: &&Node| {
-        let is_heard = node
+        let reports_in_time = node
             .live
             .heard
             .is_some_and(|at| now < at + state.rules.timings.unhealthy_after);
-        is_heard && node.live.caught_up_since.is_none() && state.is_trusted(&node.record)
+        reports_in_time && node.live.caught_up_since.is_none() && state.is_trusted(&node.record)
     };
-    let nodes = state.nodes.all().values().filter(is_joining);
-    nodes.map(|node| node.record.public_key).collect()
+    state
+        .nodes
+        .all()
+        .values()
+        .filter(is_joining)
+        .map(|node| node.record.public_key)
+        .collect()
 }
 
+/// Returns host and port of a node's first libp2p address, or an empty host and 0 if it has none.
 pub(crate) fn first_address(record: &NodeRecord) -> (String, u16) {
     record
         .addresses
@@ -121,45 +154,31 @@ pub(crate) fn first_address(record: &NodeRecord) -> (String, u16) {
         .unwrap_or_default()
 }
 
-/// Returns the nodes that report, by number.
-fn heard_nodes(state: &KernelState, now: Now) -> Vec<&Node> {
+/// Returns the nodes that have recently registered or sent a heartbeat, ordered by number.
+fn reporting_nodes(state: &KernelState, now: Now) -> Vec<&Node> {
     let verdicts = state.verdicts(now);
-    let mut heard: Vec<&Node> = state
-        .nodes
-        .all()
-        .iter()
-        .filter(|(label, node)| {
-            let health = verdicts.get(*label).map(|verdict| verdict.state);
-            match health {
-                Some(NodeState::Healthy | NodeState::Syncing) => true,
-                Some(NodeState::Starting) => node.live.heard.is_some(),
-                _ => false,
-            }
-        })
-        .map(|(_, node)| node)
-        .collect();
-    heard.sort_by_key(|node| node.record.number);
-    heard
+
+    let mut nodes = Vec::new();
+    for (label, node) in state.nodes.all() {
+        let is_reporting = match verdicts.get(label).map(|verdict| verdict.state) {
+            Some(NodeState::Healthy | NodeState::Syncing) => true,
+            Some(NodeState::Starting) => node.live.heard.is_some(),
+            _ => false,
+        };
+        if is_reporting {
+            nodes.push(node);
+        }
+    }
+
+    nodes.sort_by_key(|node| node.record.number);
+    nodes
 }
 
-/// `GET /discover`.
+/// Returns the answer to `GET /discover`.
 pub(crate) fn discover(state: &KernelState, now: Now) -> DiscoverResponse {
-    let nodes: Vec<DiscoveredNode> = heard_nodes(state, now)
+    let nodes: Vec<DiscoveredNode> = reporting_nodes(state, now)
         .into_iter()
-        .map(|node| {
-            let (address, port) = first_address(&node.record);
-            let beat = node.live.beat.as_ref();
-            DiscoveredNode {
-                id: node.record.label.clone(),
-                peer_id: node.record.public_key.peer_id(),
-                address,
-                port,
-                multiaddrs: dialled_at(state, &node.record),
-                role: state.role(&node.record),
-                is_leader: state.conduct.leader() == Some(&node.record.label),
-                height: beat.map(|(_, beat)| beat.height).unwrap_or_default(),
-            }
-        })
+        .map(|node| discovered_node(state, node))
         .collect();
     DiscoverResponse {
         count: nodes.len(),
@@ -168,9 +187,24 @@ pub(crate) fn discover(state: &KernelState, now: Now) -> DiscoverResponse {
     }
 }
 
-/// `GET /tokens`.
+fn discovered_node(state: &KernelState, node: &Node) -> DiscoveredNode {
+    let (address, port) = first_address(&node.record);
+    let heartbeat = node.live.beat.as_ref();
+    DiscoveredNode {
+        id: node.record.label.clone(),
+        peer_id: node.record.public_key.peer_id(),
+        address,
+        port,
+        multiaddrs: dialable_addresses(state, &node.record),
+        role: state.role(&node.record),
+        is_leader: state.conduct.leader() == Some(&node.record.label),
+        height: heartbeat.map(|(_, beat)| beat.height).unwrap_or_default(),
+    }
+}
+
+/// Returns the answer to `GET /tokens`.
 pub(crate) fn tokens_shown(state: &KernelState) -> TokensResponse {
-    let shown = |token: &ValidatorToken| TokenStatus {
+    let status_of = |token: &ValidatorToken| TokenStatus {
         id: token.id.clone(),
         key: token.key,
         expires: rfc3339(token.expires_ms),
@@ -180,11 +214,11 @@ pub(crate) fn tokens_shown(state: &KernelState) -> TokensResponse {
     };
     TokensResponse {
         join_token: state.tokens.join_token().cloned(),
-        validators: state.tokens.issued().values().map(shown).collect(),
+        validators: state.tokens.issued().values().map(status_of).collect(),
     }
 }
 
-/// `GET /membership`.
+/// Returns the answer to `GET /membership`.
 pub(crate) fn membership(
     state: &KernelState,
     authority_key: PublicKey,
@@ -207,7 +241,8 @@ pub(crate) fn membership(
     }
 }
 
-/// Returns every registered node that no other key superseded, by number: those that may be admitted.
+/// Returns the nodes that peers are to admit, ordered by number: every registered node that still
+/// has access, and that no other key has superseded.
 pub(crate) fn peers(state: &KernelState) -> Vec<PeerEntry> {
     let mut records: Vec<&NodeRecord> = state
         .nodes
@@ -219,11 +254,14 @@ pub(crate) fn peers(state: &KernelState) -> Vec<PeerEntry> {
         })
         .collect();
     records.sort_by_key(|record| record.number);
-    let entry = |record: &NodeRecord| PeerEntry {
-        public_key: record.public_key,
-        multiaddrs: dialled_at(state, record),
-    };
-    records.into_iter().map(entry).collect()
+
+    records
+        .into_iter()
+        .map(|record| PeerEntry {
+            public_key: record.public_key,
+            multiaddrs: dialable_addresses(state, record),
+        })
+        .collect()
 }
 
 /// Returns the registered keys that every peer is to refuse.
@@ -237,12 +275,15 @@ pub(crate) fn barred(state: &KernelState) -> Vec<PublicKey> {
         .collect()
 }
 
-/// Returns the addresses at which others are to dial a node. A node without the right to vote dials them: its
-/// registration may name any host and port, and every node would connect to that.
-fn dialled_at(state: &KernelState, record: &NodeRecord) -> Vec<String> {
-    match record.instance.is_some() || state.may_validate(record) {
-        true => record.multiaddrs(),
-        false => Vec::new(),
+/// Returns the addresses at which others are to dial a node.
+///
+/// A node that is neither managed nor allowed to validate gets none, and must dial the others
+/// itself. Its registration may name any host and port, and every node would connect to that.
+fn dialable_addresses(state: &KernelState, record: &NodeRecord) -> Vec<String> {
+    if record.instance.is_some() || state.may_validate(record) {
+        record.multiaddrs()
+    } else {
+        Vec::new()
     }
 }
 
@@ -251,7 +292,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_registry_with_short_timers_asks_for_its_heartbeats() {
+    fn a_heartbeat_interval_is_requested_only_if_it_is_shorter_than_the_default() {
         for (divisor, is_awaited, expected) in [
             (1, false, 0),
             (1, true, 250),

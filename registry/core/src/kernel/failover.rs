@@ -1,12 +1,18 @@
-//! The rules by which registry replicas share one store in etcd; see docs/decisions/0041-registry-replicas.md.
+//! The rules by which registry replicas share one store in etcd; see
+//! docs/decisions/0041-registry-replicas.md.
 //!
-//! A failover is a restart on the same store, so two things must hold:
+//! The *active* replica is the one that holds the *leader key* in etcd. A failover is a restart of
+//! the registry on the same store, so two things must hold:
 //!
-//! - **One writer.** Every write carries the [`Guard`]s of its [`Term`], and etcd commits it only if they hold.
-//! - **The store is the newest.** The lease that names the newest ballot lies in etcd too, so a snapshot of etcd would vouch for
-//!   itself. Each replica therefore keeps a [`Witness`] outside etcd, and the active one writes every [`WRITE_INTERVAL`].
+//! - **There is one writer.** Every write carries the [`Guard`]s of its [`Term`], and etcd commits
+//!   it only if they hold.
+//! - **The store is the newest.** The registry's *lease*, which names the newest ballot, normally
+//!   proves that. But this lease is in etcd too, so a restored snapshot of etcd would vouch for
+//!   itself. Each replica therefore keeps a [`Witness`] outside etcd: its own record of what it
+//!   last saw there. The active replica writes to the store every [`WRITE_INTERVAL`].
 //!
-//! A witness cannot notice a snapshot that ends where its own knowledge ends: docs/reliability.md states that assumption.
+//! A witness cannot detect a snapshot that ends exactly where its own knowledge ends.
+//! docs/reliability.md states that assumption.
 
 use std::{ops::Range, time::Duration};
 
@@ -20,15 +26,17 @@ use crate::{
     },
 };
 
-/// Longest time for which the active replica leaves the store unwritten. New standbys come to trust the lease by these writes, and
-/// any snapshot is soon behind every witness.
+/// Longest time for which the active replica leaves the store unwritten. A new replica trusts the
+/// lease once it has seen such a write, and the writes put every witness ahead of a snapshot.
 pub const WRITE_INTERVAL: Duration = Duration::from_secs(5);
-/// Longest time between two reads in which a replica counts as watching the store: enough for an election in etcd, and too short
-/// for both a recovery and a restore.
+/// A replica counts as watching the store while its reads are at most this far apart. That is long
+/// enough for an election in etcd, and too short for a recovery followed by a restore of etcd.
 pub const MAX_READ_GAP: Duration = Duration::from_secs(10);
-/// Head start in a campaign for the replicas that trust the lease: several of their polls.
+/// How long a replica that does not trust the lease waits before it campaigns for the leader key.
+/// That gives the replicas that do trust it a head start of several polls.
 const CAMPAIGN_DELAY: Duration = Duration::from_secs(2);
-/// Revisions that a replica may miss and still trust the lease: one write may be in flight when etcd loses its quorum or power.
+/// Revisions that a replica may miss and still trust the lease. One write may be in flight when
+/// etcd loses its quorum or its power.
 const MAX_MISSED_REVISIONS: Revision = 1;
 
 const _: () = assert!(WRITE_INTERVAL.as_millis() < MAX_READ_GAP.as_millis());
@@ -41,73 +49,78 @@ pub type Revision = u64;
 pub enum Guard {
     /// The leader key exists, and was created at this revision.
     LeaderSince(Revision),
-    /// The leader key is attached to the etcd lease with this id. Revisions repeat after a restore, and these ids do not.
+    /// The leader key is attached to the etcd lease with this id. Revisions repeat after a restore
+    /// of etcd, but these ids do not.
     LeaderLease(i64),
     /// The store's last write has this revision.
     LastWriteAt(Revision),
 }
 
-/// The time for which one replica is active.
+/// One period in which a replica holds the leader key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Term {
     /// Revision at which this replica created the leader key.
     pub since: Revision,
-    /// Id of the etcd lease with which it did so.
+    /// Id of the etcd lease to which the leader key is attached.
     pub lease_id: i64,
     /// Revision of the last write that this replica loaded or made.
     pub last_write: Revision,
 }
 
 impl Term {
-    /// Returns the conditions of the next write. The last one catches a restored snapshot that contains this term's leader key.
+    /// Returns the conditions of the next write.
     pub fn guards(&self) -> Vec<Guard> {
-        match mutant!(DeposedLeaderWrites) {
-            true => Vec::new(),
-            false => vec![
-                Guard::LeaderSince(self.since),
-                Guard::LeaderLease(self.lease_id),
-                Guard::LastWriteAt(self.last_write),
-            ],
+        if mutant!(DeposedLeaderWrites) {
+            return Vec::new();
         }
+
+        vec![
+            Guard::LeaderSince(self.since),
+            Guard::LeaderLease(self.lease_id),
+            // A restored snapshot may contain this term's leader key, and pass the other guards.
+            Guard::LastWriteAt(self.last_write),
+        ]
     }
 }
 
-/// How far a store in etcd has come, according to a linearizable read or a committed write.
+/// The identity and revision of a store in etcd, from a linearizable read or a committed write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct StorePosition {
     /// Id of the etcd cluster.
     pub cluster: u64,
-    /// When `axolotl` created, moved or restored the store, milliseconds since 1970. Each of these drops the lease.
+    /// When `axolotl` created, moved or restored the store, in milliseconds since 1970. Each of
+    /// these operations deletes the lease.
     pub created_ms: u64,
-    /// Revision of the last write. Unlike etcd's own revision, neither other clients nor `--bump-revision` raise it.
+    /// Revision of the store's last write. Unlike etcd's own revision, it is raised neither by
+    /// other clients nor by `--bump-revision`.
     pub last_write: Revision,
     /// Whether the store has a genesis.
     pub has_chain: bool,
 }
 
-/// Why a store is not the one that a replica has seen.
+/// Why a store cannot be a continuation of the one that a replica saw before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rollback {
-    /// It has no chain.
+    /// The store has no genesis, although the earlier one had.
     #[error("it holds no chain, but the store that this replica used before does")]
     ChainMissing,
-    /// It was superseded by a move or a restore.
+    /// The store predates a move or a restore that the replica has already seen.
     #[error("it is older than the store that this replica used before")]
     Superseded,
-    /// It is in another cluster.
+    /// The store is in another etcd cluster.
     #[error("etcd's cluster id changed from {seen:x} to {found:x}")]
     OtherCluster {
         /// The id that the replica has seen.
         seen: u64,
-        /// The id now.
+        /// The id that the replica finds now.
         found: u64,
     },
-    /// It lacks writes.
+    /// The store lacks writes that the replica has seen.
     #[error("its revision fell from {seen} to {found}")]
     RevisionFell {
         /// The revision that the replica has seen.
         seen: Revision,
-        /// The revision now.
+        /// The revision that the replica finds now.
         found: Revision,
     },
 }
@@ -115,102 +128,134 @@ pub enum Rollback {
 /// What one replica has seen of the store. It is durable before the replica acts on it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Witness {
+    /// The newest position of the store that this replica has seen.
     highest: Option<StorePosition>,
-    /// When the request was sent that found this position, milliseconds since 1970.
+    /// When the request that found this position was sent, in milliseconds since 1970.
     asked_ms: u64,
-    /// Whether this replica watched the store being written, and has missed nothing since. A snapshot can contain a leader key, but
-    /// cannot write.
+    /// Whether this replica watched the store being written, and has missed nothing since. That
+    /// proves the store to be live: a snapshot can contain a leader key, but nothing writes to it.
     saw_write: bool,
 }
 
 impl Witness {
-    /// Records a position of the store. `request_ms` runs from before the request to after its response, by the wall clock, which
-    /// also counts while a machine is off or suspended.
+    /// Records the position of the store that a request to etcd has found.
+    ///
+    /// `request_ms` spans from before the request to after its response. It must come from the wall
+    /// clock, which also advances while a machine is off or suspended.
     ///
     /// # Errors
-    /// When the store is not the one seen before, or a successor that `axolotl` made. The replica must exit.
+    /// If the store is neither the one seen before nor a successor that `axolotl` made. The replica
+    /// must then exit.
     pub fn observe(
         &mut self,
         found: StorePosition,
         request_ms: Range<u64>,
     ) -> Result<(), Rollback> {
-        if let Some(seen) = self.highest {
+        if let Some(previous) = self.highest {
             if !mutant!(RollbackIgnored) {
-                check(seen, found)?;
+                check_no_rollback(previous, found)?;
             }
-            let gap = Duration::from_millis(request_ms.end.abs_diff(self.asked_ms));
-            let advance = found.last_write.saturating_sub(seen.last_write);
-            self.saw_write = found.created_ms == seen.created_ms
-                && match gap <= MAX_READ_GAP || mutant!(MissedWritesTrusted) {
-                    true => self.saw_write || advance > 0,
-                    // A snapshot from the time of this replica's absence is ahead of it, too.
-                    false => self.saw_write && advance <= MAX_MISSED_REVISIONS,
-                };
+
+            let read_gap = Duration::from_millis(request_ms.end.abs_diff(self.asked_ms));
+            let new_revisions = found.last_write.saturating_sub(previous.last_write);
+            let is_same_store = found.created_ms == previous.created_ms;
+            self.saw_write = if !is_same_store {
+                false
+            } else if read_gap <= MAX_READ_GAP || mutant!(MissedWritesTrusted) {
+                self.saw_write || new_revisions > 0
+            } else {
+                // After a long gap, a higher revision proves nothing. A snapshot that was taken
+                // while this replica was not watching would also be ahead of it.
+                self.saw_write && new_revisions <= MAX_MISSED_REVISIONS
+            };
         }
-        (self.highest, self.asked_ms) = (Some(found), request_ms.start);
+
+        self.highest = Some(found);
+        self.asked_ms = request_ms.start;
         Ok(())
     }
 
-    /// Whether this replica may rely on the lease when it becomes active. Otherwise it cannot tell the store from a restored
-    /// snapshot, and its first write must delete the lease: a quorum of validators then has to meet it before it recovers.
+    /// Returns whether this replica may rely on the lease when it becomes active.
+    ///
+    /// Otherwise it cannot tell the store from a restored snapshot, and its first write must delete
+    /// the lease. A quorum of validators then has to accept the replica before it may recover.
     pub fn trusts_lease(&self) -> bool {
         self.saw_write || mutant!(UnwitnessedLeaseTrusted)
     }
 
-    /// Returns what must be written together with that deletion. A recovery that is open in a snapshot may have signed its record
-    /// since, so only a take-over may continue it.
-    pub fn suspend_recovery(&self, ledger: &BallotState) -> Option<Write> {
-        let is_doubtful = ledger.intent.is_some() && !self.trusts_lease();
-        (is_doubtful && !mutant!(UnwitnessedRecoveryResumed)).then(|| {
-            Write::Ledger(BallotState {
-                provenance: StoreProvenance::Restored,
-                ..ledger.clone()
-            })
-        })
+    /// Returns the write that must accompany the deletion of an untrusted lease while a recovery is
+    /// open. The write marks the store as restored, so that only a takeover can continue the
+    /// recovery: if the store is a snapshot, that recovery may have signed its record since.
+    pub fn suspend_recovery(&self, ballots: &BallotState) -> Option<Write> {
+        let is_recovery_open = ballots.intent.is_some();
+        if !is_recovery_open || self.trusts_lease() || mutant!(UnwitnessedRecoveryResumed) {
+            return None;
+        }
+
+        Some(Write::Ledger(BallotState {
+            provenance: StoreProvenance::Restored,
+            ..ballots.clone()
+        }))
     }
 
-    /// Returns how long the leader key must be vacant before this replica campaigns, so that the lease is not deleted while another
-    /// replica could vouch for it.
+    /// Returns how long the leader key must be vacant before this replica campaigns for it. A
+    /// replica that would have to delete the lease lets those that can trust it go first.
     pub fn campaign_delay(&self) -> Duration {
-        match self.highest.is_some_and(|seen| seen.has_chain) && !self.trusts_lease() {
-            true => CAMPAIGN_DELAY,
-            false => Duration::ZERO,
+        let has_chain = self.highest.is_some_and(|position| position.has_chain);
+        if has_chain && !self.trusts_lease() {
+            CAMPAIGN_DELAY
+        } else {
+            Duration::ZERO
         }
     }
 }
 
-/// Returns the first write to an embedded store that has `found` writes, if a counter outside it has `witnessed` more. A lost write
-/// may have been a revocation or a signed record, so the store counts as restored.
-pub fn fence_lost_writes(ledger: &BallotState, found: u64, witnessed: u64) -> Option<Write> {
-    (found < witnessed && !mutant!(LostWritesIgnored)).then(|| {
-        Write::Ledger(BallotState {
-            provenance: StoreProvenance::Restored,
-            lost_writes: true,
-            ..ledger.clone()
-        })
-    })
+/// Returns the write that marks an embedded store as restored, if it holds fewer writes than a
+/// counter outside the store has recorded. It must be the process's first write. The store must not
+/// act as if it were current, because a lost write may have been a revocation or a signed record.
+pub fn fence_lost_writes(
+    ballots: &BallotState,
+    writes_in_store: u64,
+    writes_counted_outside: u64,
+) -> Option<Write> {
+    if writes_in_store >= writes_counted_outside || mutant!(LostWritesIgnored) {
+        return None;
+    }
+
+    Some(Write::Ledger(BallotState {
+        provenance: StoreProvenance::Restored,
+        lost_writes: true,
+        ..ballots.clone()
+    }))
 }
 
-fn check(seen: StorePosition, found: StorePosition) -> Result<(), Rollback> {
-    if seen.has_chain && !found.has_chain {
-        Err(Rollback::ChainMissing)
-    } else if found.created_ms > seen.created_ms {
-        Ok(())
-    } else if found.created_ms < seen.created_ms {
-        Err(Rollback::Superseded)
-    } else if found.cluster != seen.cluster {
-        Err(Rollback::OtherCluster {
-            seen: seen.cluster,
-            found: found.cluster,
-        })
-    } else if found.last_write < seen.last_write {
-        Err(Rollback::RevisionFell {
-            seen: seen.last_write,
-            found: found.last_write,
-        })
-    } else {
-        Ok(())
+/// Checks that the store which a replica has `found` continues the one that it saw before.
+fn check_no_rollback(previous: StorePosition, found: StorePosition) -> Result<(), Rollback> {
+    if previous.has_chain && !found.has_chain {
+        return Err(Rollback::ChainMissing);
     }
+
+    // A store that `axolotl` has moved or restored since may have any cluster id and revision.
+    if found.created_ms > previous.created_ms {
+        return Ok(());
+    }
+    if found.created_ms < previous.created_ms {
+        return Err(Rollback::Superseded);
+    }
+
+    if found.cluster != previous.cluster {
+        return Err(Rollback::OtherCluster {
+            seen: previous.cluster,
+            found: found.cluster,
+        });
+    }
+    if found.last_write < previous.last_write {
+        return Err(Rollback::RevisionFell {
+            seen: previous.last_write,
+            found: found.last_write,
+        });
+    }
+    Ok(())
 }
 
 #[cfg(test)]

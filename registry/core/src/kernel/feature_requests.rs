@@ -1,4 +1,7 @@
-//! What features ask of the kernel. A claim can delay or prefer a step; it cannot have a record signed, and healing overrides it.
+//! The requests by which features steer the kernel.
+//!
+//! A request can make the planner delay or prefer a step. It cannot have an epoch record signed,
+//! and healing takes precedence over it.
 
 use std::collections::BTreeSet;
 
@@ -6,14 +9,15 @@ use axolotl_common::{NodeId, Zone};
 
 use crate::Now;
 
-/// The claims of all features.
+/// The current requests of all features.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FeatureRequests {
-    /// A zone whose absence is planned. `observe::cordon` decides how far that is honoured.
+    /// A zone whose nodes are expected to be down for maintenance. `observe::cordon` decides how
+    /// far the request is honoured.
     pub(crate) cordon: Option<CordonRequest>,
-    /// An instance whose stop was ordered for a restart, and is not an operator's.
+    /// The instance that an upgrade is restarting. Its stop must not be taken for an operator's.
     pub(crate) restarting: Option<NodeId>,
-    /// An instance that is not to be replaced before this time.
+    /// An instance in a planned restart, and the time before which it must not be replaced.
     pub(crate) excused: Option<(NodeId, Now)>,
     /// Nodes that are kept as spares.
     pub(crate) spares: Vec<NodeId>,
@@ -23,21 +27,20 @@ pub(crate) struct FeatureRequests {
     pub(crate) removed: BTreeSet<NodeId>,
 }
 
-/// A zone that is about to be switched off, or is returning.
+/// A request to tolerate the absence of a zone that is about to be switched off, or is returning.
 #[derive(Clone, Debug)]
 pub(crate) struct CordonRequest {
     pub(crate) zone: Zone,
+    /// The nodes whose absence is to be tolerated.
     pub(crate) nodes: Vec<NodeId>,
-    /// Whether its seats are to move to other zones.
+    /// Whether the zone's seats are to move to other zones.
     pub(crate) drains: bool,
 }
 
 impl FeatureRequests {
-    /// Returns until when an instance may be away without being replaced.
+    /// Returns until when an instance may be down without being replaced.
     pub(crate) fn excused_until(&self, instance: &NodeId) -> Option<Now> {
-        self.excused
-            .as_ref()
-            .filter(|(excused, _)| excused == instance)
-            .map(|(_, until)| *until)
+        let (excused_instance, until) = self.excused.as_ref()?;
+        (excused_instance == instance).then_some(*until)
     }
 }

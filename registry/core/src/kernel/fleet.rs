@@ -1,8 +1,14 @@
-//! The nodes that the registry starts and stops through its runtime.
+//! The *fleet*: the managed nodes, which the registry starts and stops through its runtime.
 //!
-//! A start is durable, with its generation, before the runtime receives it; the running instance is stored
-//! afterwards. If the registry is killed in between, its next process finds the instance by its label. A
-//! removal is durable before anything is removed, and is forgotten afterwards. A stop is durable until its exit is seen.
+//! The registry may be killed at any moment, so it stores each intent before it calls the runtime:
+//!
+//! - A start is stored with its generation, and the running instance afterwards. If the registry is
+//!   killed in between, its next process finds the instance by its label.
+//! - A removal is stored before anything is removed, and is forgotten afterwards.
+//! - A stop stays on record until the exit is seen.
+//!
+//! A *deliberate* stop is one by an operator, as opposed to a crash or a stop by the registry.
+//! After such a stop or start, a *grace period* runs, in which no validator is replaced.
 
 pub mod backoff;
 pub mod lifecycle;
@@ -34,59 +40,74 @@ use crate::{
     },
 };
 
-/// Grace period in which a node that was stopped on purpose may be started again before it is replaced. It
-/// counts from the last stop of any node, so that an operator can stop several nodes in turn.
+/// Grace period in which a node that was stopped on purpose may be started again before it is
+/// replaced. It counts from the last stop of any node, so that an operator can stop several nodes
+/// in turn.
 pub const STOP_GRACE: Duration = Duration::from_millis(1_500);
-/// The same where spares are kept. A replacement by mistake costs no state sync there: the node that returns becomes the
-/// spare (`features::scaling::stalls`).
+/// Replaces [`STOP_GRACE`] where spares are kept. A needless replacement costs no state sync there,
+/// because the node that returns becomes the spare (`features::scaling::stalls`).
 pub const STOP_GRACE_WITH_SPARES: Duration = Duration::from_secs(1);
-/// How long a node that somebody is stopping may take to exit: the default timeout of `docker stop`. Nodes that are stopped together
-/// exit seconds apart on a busy machine, so nobody is replaced meanwhile.
+/// How long a node that an operator is stopping may take to exit: the default timeout of
+/// `docker stop`. No validator is replaced meanwhile, because nodes that are stopped together exit
+/// seconds apart on a busy machine.
 pub const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Grace period after an operator has started a stopped validator.
 pub const START_GRACE: Duration = Duration::from_secs(5);
-/// The same while other validators are still stopped. Compose starts one container at a time, five seconds apart on a busy machine.
+/// Grace period after such a start while other validators are still stopped. Compose starts one
+/// container at a time, five seconds apart on a busy machine.
 pub const NEXT_START_GRACE: Duration = Duration::from_secs(20);
 
-/// The managed nodes.
+/// The managed nodes, and the timers that concern all of them.
 #[derive(Clone, Debug, Default)]
 pub struct Fleet {
     managed: BTreeMap<NodeId, Managed>,
+    /// Highest node number that is reserved, so that it is never assigned again.
     highest_number: u64,
+    /// Whether the registry has a runtime that starts and stops nodes.
     runs_nodes: bool,
     is_shut_down: bool,
-    /// The store records a shutdown until the next start has brought every node back.
+    /// Whether the store records a shutdown. It does until the next start has brought every node
+    /// back.
     is_shutdown_stored: bool,
+    /// End of the grace period. It only ever moves forward.
     hands_off_until: Option<Now>,
+    /// End of [`NEXT_START_GRACE`], which is cancelled once the last stopped validator is started.
     next_start_until: Option<Now>,
+    /// Length of the grace period after a deliberate stop.
     stop_grace: Duration,
     last_stop: Option<Now>,
+    /// The candidates that are not needed, and since when.
     surplus: BTreeMap<NodeId, Now>,
-    /// Nodes added in a row that ran and never joined.
+    /// Delays the next new node after added nodes have run without ever joining.
     spawns: Backoff,
+    /// Why the runtime's own check says that it cannot start a new node.
     preflight_fault: Option<Notice>,
+    /// Nodes whose data the runtime holds, and that this store did not create.
     orphans: Option<Vec<NodeId>>,
 }
 
 impl Fleet {
+    /// Returns the fleet of a process that starts on this store.
     pub(crate) fn restored(stored: &Stored, rules: &Rules) -> Self {
-        let records = stored.managed.iter();
-        let restore = |record: &ManagedRecord| {
-            Managed::new(ManagedRecord {
-                removing: record.removing.filter(|_| !mutant!(RemovalRevoked)),
-                ..record.clone()
-            })
+        let mut managed = BTreeMap::new();
+        for (label, stored_record) in &stored.managed {
+            let mut record = stored_record.clone();
+            if mutant!(RemovalRevoked) {
+                record.removing = None;
+            }
+            managed.insert(label.clone(), Managed::new(record));
+        }
+
+        let stop_grace = if rules.spare_nodes == 0 {
+            STOP_GRACE
+        } else {
+            STOP_GRACE_WITH_SPARES
         };
         Self {
-            managed: records
-                .map(|(label, record)| (label.clone(), restore(record)))
-                .collect(),
+            managed,
             highest_number: stored.highest_number,
             is_shutdown_stored: stored.shutdown,
-            stop_grace: match rules.spare_nodes {
-                0 => STOP_GRACE,
-                _ => STOP_GRACE_WITH_SPARES,
-            },
+            stop_grace,
             ..Self::default()
         }
     }
@@ -104,47 +125,61 @@ impl Fleet {
         self.managed.get(record.instance.as_ref()?)
     }
 
-    /// Returns the node whose current instance has this token. Reports about older instances are ignored.
+    /// Returns the managed node `label` if its current instance has this token. Callers use this to
+    /// ignore reports about older instances.
     pub(crate) fn current(&self, label: &NodeId, token: &str) -> Option<&Managed> {
         let managed = self.managed.get(label)?;
         (managed.record.instance.as_ref()?.token == token).then_some(managed)
     }
 
-    /// Whether an instance is older than the one on record, as that of a paused predecessor's late start is.
-    pub(crate) fn is_stale(&self, found: &ListedInstance) -> bool {
-        let managed = self.managed.get(&found.instance.node);
-        let known = managed.and_then(|managed| managed.record.instance.as_ref());
-        found.origin == InstanceOrigin::Registry
-            && !mutant!(StaleInstanceAdopted)
-            && known.is_some_and(|known| {
-                found.instance.generation < known.generation && found.instance.token != known.token
+    /// Returns whether a listed instance is older than the one on record. Such an instance appears
+    /// when an earlier registry process was paused, and its call to start a node arrives late.
+    pub(crate) fn is_stale(&self, listed: &ListedInstance) -> bool {
+        if listed.origin != InstanceOrigin::Registry || mutant!(StaleInstanceAdopted) {
+            return false;
+        }
+
+        self.managed
+            .get(&listed.instance.node)
+            .and_then(|managed| managed.record.instance.as_ref())
+            .is_some_and(|recorded| {
+                listed.instance.generation < recorded.generation
+                    && listed.instance.token != recorded.token
             })
     }
 
-    /// Returns the highest number of a node that is no longer on record.
+    /// Returns the highest reserved node number, which covers nodes that are no longer on record.
     pub(crate) fn highest_number(&self) -> u64 {
         self.highest_number
     }
 
+    /// Returns whether the registry has a runtime that starts and stops nodes.
     pub(crate) fn runs_nodes(&self) -> bool {
         self.runs_nodes
     }
 
-    /// Whether everything is being stopped.
+    /// Returns whether every node is being stopped.
     pub fn is_shut_down(&self) -> bool {
         self.is_shut_down
     }
 
+    /// Returns whether the store records a shutdown from which not every node has returned yet.
     pub(crate) fn was_shut_down(&self) -> bool {
         self.is_shutdown_stored
     }
 
-    /// Returns until when an operator is assumed to be working on the nodes.
+    /// Returns the end of the grace period. Until then an operator is assumed to be working on the
+    /// nodes, and no validator is replaced.
     pub(crate) fn hands_off_until(&self) -> Option<Now> {
-        let signals = self.managed.values().filter_map(Managed::signalled_at);
-        let exits_until = signals.max().map(|at| at + EXIT_TIMEOUT);
+        let last_signal_at = self
+            .managed
+            .values()
+            .filter_map(Managed::signalled_at)
+            .max();
+        let exits_expected_until = last_signal_at.map(|at| at + EXIT_TIMEOUT);
+
         self.hands_off_until
-            .max(exits_until)
+            .max(exits_expected_until)
             .max(self.next_start_until)
     }
 
@@ -153,54 +188,58 @@ impl Fleet {
         &self.surplus
     }
 
+    /// Returns the end of the back-off before another node may be added.
     pub(crate) fn spawn_not_before(&self) -> Option<Now> {
         self.spawns.next()
     }
 
-    /// Notes that somebody stopped or started a node: nobody is replaced during the pause.
-    pub fn hands_off(&mut self, now: Now, pause: std::time::Duration) {
-        self.hands_off_until = self.hands_off_until.max(Some(now + pause));
+    /// Makes the grace period last for at least `duration` from now.
+    pub fn hands_off(&mut self, now: Now, duration: Duration) {
+        self.hands_off_until = self.hands_off_until.max(Some(now + duration));
     }
 
-    /// Notes that somebody started a stopped validator, and whether others are left to start.
+    /// Notes that an operator started a stopped validator, and whether others are left to start.
     pub(crate) fn note_start(&mut self, now: Now, are_others_stopped: bool) {
         self.hands_off(now, START_GRACE);
         self.next_start_until = are_others_stopped.then(|| now + NEXT_START_GRACE);
     }
 
-    /// Notes that somebody stopped or removed a node, and may start it again.
+    /// Notes that an operator stopped or removed a node, and may start it again.
     pub(crate) fn note_stop(&mut self, now: Now) {
         self.last_stop = Some(now);
         self.hands_off(now, self.stop_grace);
     }
 
-    /// Returns when somebody last stopped or removed a node.
+    /// Returns when an operator last stopped or removed a node.
     pub(crate) fn last_stop(&self) -> Option<Now> {
         self.last_stop
     }
 
-    /// Returns the nodes whose data the runtime holds, and that this store did not create; `None` before the first listing.
+    /// Returns the nodes whose data the runtime holds, and that this store did not create. Returns
+    /// `None` before the runtime's first listing.
     pub(crate) fn orphans(&self) -> Option<&[NodeId]> {
         self.orphans.as_deref()
     }
 
-    /// Returns why the runtime could not start a new node, by its own check.
+    /// Returns why the runtime's own check says that it cannot start a new node.
     pub(crate) fn preflight_fault(&self) -> Option<&Notice> {
         self.preflight_fault.as_ref()
     }
 
-    /// Records the result of that check. When it passes again, refused nodes are retried before any is replaced.
+    /// Records the result of the runtime's check of whether it can start a new node.
     pub(crate) fn checked(&mut self, fault: Option<Notice>, now: Now) {
-        if self.preflight_fault.is_some() && fault.is_none() {
-            for managed in self
-                .managed
-                .values_mut()
-                .filter(|managed| managed.refusal().is_some())
-            {
-                managed.backoff.retry();
-                managed.apply(Transition::Retry(now));
+        // The fault may be why the runtime refused some nodes. Once it is resolved, retry those
+        // nodes before any of them is replaced.
+        let is_fault_resolved = self.preflight_fault.is_some() && fault.is_none();
+        if is_fault_resolved {
+            for managed in self.managed.values_mut() {
+                if managed.refusal().is_some() {
+                    managed.backoff.retry();
+                    managed.apply(Transition::Retry(now));
+                }
             }
         }
+
         self.preflight_fault = fault;
     }
 
@@ -211,6 +250,7 @@ impl Fleet {
         }
     }
 
+    /// Notes why an existing instance cannot run, or with `None` that it can run again.
     pub(crate) fn blocked(&mut self, label: &NodeId, fault: Option<Notice>, now: Now) {
         if let Some(managed) = self.managed.get_mut(label) {
             managed.apply(Transition::Blocked(now, fault));
@@ -229,7 +269,7 @@ impl Fleet {
     /// Clears the crashes of a node that gets another release.
     pub(crate) fn forget_crashes(&mut self, label: &NodeId) {
         if let Some(managed) = self.managed.get_mut(label) {
-            managed.backoff = backoff::Backoff::default();
+            managed.backoff = Backoff::default();
         }
     }
 
@@ -238,24 +278,31 @@ impl Fleet {
         self.runs_nodes = true;
     }
 
+    /// Stores that every node is to be stopped.
     pub(crate) fn shut_down(&mut self, out: &mut Output) {
         if !self.is_shut_down {
             out.persist(Write::Shutdown(true));
-            (self.is_shut_down, self.is_shutdown_stored) = (true, true);
+            self.is_shut_down = true;
+            self.is_shutdown_stored = true;
         }
     }
 
-    /// Records whether the whole system is being started. Until every node runs, the store marks it as shut down, so that a next
-    /// process does not mistake the nodes that are still down for stopped on purpose.
+    /// Records whether the whole system is being started.
+    ///
+    /// The store marks the system as shut down until every node runs. Otherwise, if the registry
+    /// restarted meanwhile, it would take the nodes that are still down for deliberately stopped.
     pub(crate) fn note_startup(&mut self, is_starting: bool, out: &mut Output) {
         let is_down = |managed: &Managed| managed.is_wanted() && !managed.is_running();
-        let is_marked = self.is_shut_down || (is_starting && self.managed.values().any(is_down));
-        if std::mem::replace(&mut self.is_shutdown_stored, is_marked) != is_marked {
-            out.persist(Write::Shutdown(is_marked));
+        let is_startup_incomplete = is_starting && self.managed.values().any(is_down);
+
+        let should_store_shutdown = self.is_shut_down || is_startup_incomplete;
+        if self.is_shutdown_stored != should_store_shutdown {
+            self.is_shutdown_stored = should_store_shutdown;
+            out.persist(Write::Shutdown(should_store_shutdown));
         }
     }
 
-    /// Makes sure that a number is never assigned again.
+    /// Makes sure that a node number is never assigned again.
     pub(crate) fn reserve(&mut self, number: u64, out: &mut Output) {
         if number > self.highest_number {
             out.persist(Write::HighestNumber(number));
@@ -263,6 +310,7 @@ impl Fleet {
         }
     }
 
+    /// Sets the candidates that are not needed. One that was already surplus keeps its time.
     pub(crate) fn set_surplus(&mut self, labels: Vec<NodeId>, now: Now) {
         self.surplus.retain(|label, _| labels.contains(label));
         for label in labels {
@@ -270,7 +318,7 @@ impl Fleet {
         }
     }
 
-    /// Records whether an added node joined. After one that did not, the next is added with a back-off.
+    /// Records whether an added node joined. If it did not, the next is added after a back-off.
     pub(crate) fn note_join(&mut self, has_joined: bool, now: Now) {
         if has_joined {
             self.spawns = Backoff::default();
@@ -279,18 +327,21 @@ impl Fleet {
         }
     }
 
-    /// Records a node's health: crashes are forgotten after it has been healthy for a while.
+    /// Records a node's health, so that its back-off is reset once it has been healthy for a while.
     pub(crate) fn note_health(&mut self, record: &NodeRecord, is_healthy: bool, now: Now) {
-        let label = record
-            .instance
-            .as_ref()
-            .filter(|_| record.superseded_by.is_none());
-        if let Some(managed) = label.and_then(|label| self.managed.get_mut(label)) {
+        // The instance of a superseded node now runs another key.
+        if record.superseded_by.is_some() {
+            return;
+        }
+
+        if let Some(label) = &record.instance
+            && let Some(managed) = self.managed.get_mut(label)
+        {
             managed.backoff.healthy(is_healthy, now);
         }
     }
 
-    /// Stores records in one write.
+    /// Adds or replaces the records of managed nodes, and stores them in one write.
     pub(crate) fn put(&mut self, records: Vec<ManagedRecord>, out: &mut Output) {
         out.persist(Write::Managed(records.clone()));
         for record in records {
@@ -316,17 +367,20 @@ impl Fleet {
 
     /// Records an instance that the runtime started on the registry's request.
     pub(crate) fn spawned(&mut self, instance: Instance, out: &mut Output) {
-        let (node, runtime) = (instance.node.clone(), instance.info.clone());
+        let node = instance.node.clone();
+        let runtime = instance.info.clone();
         let Some(managed) = self.managed.get_mut(&node) else {
             return;
         };
+        let is_first_start =
+            managed.record.origin == InstanceOrigin::Registry && managed.record.generation == 1;
+
         managed.apply(Transition::Spawned(out.at.now));
         managed.has_data = true;
         managed.backoff.started();
-        let is_first =
-            managed.record.origin == InstanceOrigin::Registry && managed.record.generation == 1;
         self.update(&node, out, |record| record.instance = Some(instance));
-        if is_first {
+
+        if is_first_start {
             out.event(&ClusterEvent::Spawned { node, runtime });
         } else {
             out.push(Effect::Count(Count::Restart));
@@ -334,20 +388,31 @@ impl Fleet {
         }
     }
 
-    /// Records an instance that runs. Returns whether somebody started it after a deliberate stop.
-    pub(crate) fn seen(&mut self, instance: Instance, since: Now, out: &mut Output) -> bool {
-        let (node, runtime) = (instance.node.clone(), instance.info.clone());
+    /// Records an instance that the runtime reports as running. Returns whether an operator has
+    /// started it after a deliberate stop.
+    pub(crate) fn seen(
+        &mut self,
+        instance: Instance,
+        running_since: Now,
+        out: &mut Output,
+    ) -> bool {
+        let node = instance.node.clone();
+        let runtime = instance.info.clone();
         let Some(managed) = self.managed.get_mut(&node) else {
             return false;
         };
-        let (was_running, was_stopped) = (managed.is_running(), managed.record.stopped.is_some());
-        managed.apply(Transition::Seen(since));
-        if managed.record.instance.as_ref() != Some(&instance) || was_stopped {
+        let was_running = managed.is_running();
+        let was_stopped = managed.record.stopped.is_some();
+
+        managed.apply(Transition::Seen(running_since));
+        let has_instance_changed = managed.record.instance.as_ref() != Some(&instance);
+        if has_instance_changed || was_stopped {
             self.update(&node, out, |record| {
                 record.instance = Some(instance);
                 record.stopped = None;
             });
         }
+
         if was_stopped {
             out.event(&ClusterEvent::StartedByHand { node, runtime });
         } else if !was_running {
@@ -356,16 +421,19 @@ impl Fleet {
         was_stopped
     }
 
-    /// Returns the running instance of a node, whose next exit then counts as the registry's doing.
+    /// Marks a node as being stopped, so that its next exit is attributed to the registry. Returns
+    /// the instance to stop, if one runs.
     pub(crate) fn stop(&mut self, label: &NodeId) -> Option<Instance> {
         let managed = self.managed.get_mut(label)?;
         managed.apply(Transition::StopRequested);
         managed.running_instance().cloned()
     }
 
-    /// As [`Self::stop`], for a node that is to run again: the order is stored, so that a successor can explain the exit too.
+    /// Works like [`Self::stop`], for a node that is to run again. It also stores the order, so
+    /// that a later registry process does not mistake the exit for a deliberate stop.
     pub(crate) fn order_stop(&mut self, label: &NodeId, out: &mut Output) -> Option<Instance> {
         let instance = self.stop(label)?;
+
         let managed = self.managed.get_mut(label)?;
         if !managed.record.awaits_stop() {
             managed.inherits_stop = false;
@@ -375,20 +443,29 @@ impl Fleet {
         Some(instance)
     }
 
-    /// Returns whether an exit is the late call of a predecessor, and drops an ordered stop whose call is no longer to come.
-    fn settle_stop(&mut self, label: &NodeId, exit: &Exit, out: &mut Output) -> bool {
-        let managed = self.managed.get(label);
-        let Some(managed) = managed.filter(|managed| managed.record.awaits_stop()) else {
+    /// Matches an exit with the stop order on record, if there is one. Returns whether the exit was
+    /// caused by a late call to the runtime, such as that of an earlier registry process.
+    fn settle_stop_order(&mut self, label: &NodeId, exit: &Exit, out: &mut Output) -> bool {
+        let Some(managed) = self.managed.get(label) else {
             return false;
         };
-        let is_late = *exit == Exit::Clean && !managed.is_stopping() && !mutant!(LateStopObeyed);
-        if is_late || !managed.inherits_stop {
+        if !managed.record.awaits_stop() {
+            return false;
+        }
+
+        // The instance exited cleanly although this process is not stopping it.
+        let is_late_stop =
+            *exit == Exit::Clean && !managed.is_stopping() && !mutant!(LateStopObeyed);
+
+        // Keep the order only while the call of an earlier registry process may still arrive.
+        let may_call_still_arrive = managed.inherits_stop && !is_late_stop;
+        if !may_call_still_arrive {
             self.update(label, out, |record| record.stop_ordered = None);
         }
-        is_late
+        is_late_stop
     }
 
-    /// Records that somebody stopped a node on purpose.
+    /// Stores that a node was stopped on purpose, so that the registry does not start it again.
     pub(crate) fn stopped(&mut self, label: &NodeId, how: Stop, out: &mut Output) {
         out.event(&ClusterEvent::Stopped {
             node: label.clone(),
@@ -405,62 +482,80 @@ impl Fleet {
         urgency: Urgency,
         out: &mut Output,
     ) {
-        let is_late_stop = self.settle_stop(label, &exit, out);
+        let is_late_stop = self.settle_stop_order(label, &exit, out);
         let Some(managed) = self.managed.get_mut(label) else {
             return;
         };
-        let (node, at) = (label.clone(), out.at.now);
-        let how = match exit {
-            _ if managed.is_stopping() => EndCause::ByRegistry,
-            // As after a crash, the node is restarted and keeps its seat meanwhile.
-            _ if is_late_stop => EndCause::Crash(Crash::Unseen),
-            Exit::Clean => EndCause::Stopped(Stop::ByHand),
-            Exit::Crash(how) => EndCause::Crash(how),
+        let node = label.clone();
+        let now = out.at.now;
+
+        let cause = if managed.is_stopping() {
+            EndCause::ByRegistry
+        } else if is_late_stop {
+            // Treat a late stop as a crash, so that the node is restarted and keeps its seat.
+            EndCause::Crash(Crash::Unseen)
+        } else {
+            match exit {
+                Exit::Clean => EndCause::Stopped(Stop::ByHand),
+                Exit::Crash(how) => EndCause::Crash(how),
+            }
         };
         managed.has_data = true;
         managed.apply(Transition::Exited(InstanceEnd {
-            how: how.clone(),
-            at,
+            how: cause.clone(),
+            at: now,
         }));
-        match how {
+
+        match cause {
             EndCause::ByRegistry => out.event(&ClusterEvent::StoppedByRegistry { node }),
             EndCause::Stopped(how) => {
-                self.note_stop(at);
+                self.note_stop(now);
                 self.stopped(label, how, out);
             }
             EndCause::Crash(how) => {
-                let wait = match &how {
+                let delay = match &how {
                     Crash::StartFailed { fault } => {
-                        managed.backoff.refused(at, urgency, fault.clone())
+                        managed.backoff.refused(now, urgency, fault.clone())
                     }
-                    _ => managed.backoff.crashed(at, urgency),
+                    _ => managed.backoff.crashed(now, urgency),
                 };
                 out.event(&ClusterEvent::Exited {
                     node,
                     how,
-                    wait_ms: wait.as_millis() as u64,
+                    wait_ms: delay.as_millis() as u64,
                     crashes: managed.backoff.crashes(),
                 });
             }
         }
     }
 
-    /// Records which nodes have an instance in the runtime's listing, and which have `data` there.
-    pub(crate) fn listed(&mut self, labels: &BTreeSet<NodeId>, data: &BTreeSet<NodeId>) {
-        // A running node of a lost store is managed too, as a given one.
-        let is_own = |label: &NodeId| {
-            let managed = self.managed.get(label);
-            managed.is_some_and(|managed| managed.record.origin == InstanceOrigin::Registry)
+    /// Records a listing of the runtime: which nodes have an instance there, and which have data.
+    pub(crate) fn listed(
+        &mut self,
+        with_instance: &BTreeSet<NodeId>,
+        with_data: &BTreeSet<NodeId>,
+    ) {
+        // Check the origin, and not just whether the node is managed. A running node of a lost
+        // store becomes managed too, as if another tool had created it.
+        let is_created_by_this_store = |label: &NodeId| {
+            self.managed
+                .get(label)
+                .is_some_and(|managed| managed.record.origin == InstanceOrigin::Registry)
         };
-        let unknown = data
+        let orphans = with_data
             .iter()
-            .filter(|label| !is_own(label) && !mutant!(OrphansIgnored));
-        self.orphans = Some(unknown.cloned().collect());
+            .filter(|label| !is_created_by_this_store(label) && !mutant!(OrphansIgnored))
+            .cloned()
+            .collect();
+        self.orphans = Some(orphans);
+
         for (label, managed) in &mut self.managed {
-            managed.apply(Transition::Listed(labels.contains(label)));
-            // That a node runs proves nothing: a copy of the store finds the processes of the living registry, too.
+            managed.apply(Transition::Listed(with_instance.contains(label)));
+
+            // A running node does not prove that its data is here: a registry on a copy of the
+            // store also finds the processes that the active registry has started.
             if !managed.is_running() {
-                managed.has_data = labels.contains(label) || data.contains(label);
+                managed.has_data = with_instance.contains(label) || with_data.contains(label);
             }
         }
     }

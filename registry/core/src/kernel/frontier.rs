@@ -1,4 +1,10 @@
-//! The registry as a witness of the [frontier](axolotl_common::frontier) (decision 71).
+//! What the registry concludes from the [frontier](axolotl_common::frontier), the highest position
+//! that the chain is proven to have reached (decision 71).
+//!
+//! An *old copy* is a disk, or a whole site, that was reverted to an earlier state. The registry
+//! sends nodes the proofs that expose such a disk, *holds* a starting validator (asks it not to
+//! vote) where no proof can be verified, and fences itself if its whole site is an old copy. Its
+//! knowledge comes from `frontier_sources`.
 
 use axolotl_common::{
     Epoch, Frontier, FrontierProofs, PublicKey,
@@ -19,34 +25,43 @@ use crate::{
 /// Returns the position below which no recovery may continue.
 pub(crate) fn highest(state: &KernelState) -> Option<Frontier> {
     let chain = state.membership.chain()?;
-    let archived = state.archives.ahead_of(chain).and_then(|end| end.frontier);
-    archived.or_else(|| Some(Frontier::from(state.certified()?).with_timeline(chain.timeline())))
+
+    let archive_ahead = state.archives.ahead_of(chain);
+    if let Some(archived) = archive_ahead.and_then(|archive| archive.frontier) {
+        return Some(archived);
+    }
+    Some(Frontier::from(state.certified()?).with_timeline(chain.timeline()))
 }
 
-/// Returns the proofs for a node whose next block is governed by `epoch`, besides the [highest certificate](State::certified).
+/// Returns the proofs of the frontier for a node whose next block is governed by `epoch`. The
+/// [highest certificate](KernelState::certified) is sent separately.
 pub fn proofs_for(state: &KernelState, key: &PublicKey, epoch: Epoch) -> FrontierProofs {
     let mut proofs = FrontierProofs::default();
     let Some(chain) = state.membership.chain() else {
         return proofs;
     };
-    proofs.certificates.extend(
-        state
-            .archives
-            .unverified(chain, key)
-            .take(FrontierProofs::MAX)
-            .cloned(),
-    );
+
+    let archived_certificates = state.archives.unverified(chain, key);
+    proofs
+        .certificates
+        .extend(archived_certificates.take(FrontierProofs::MAX).cloned());
     if !chain.has_named(key) {
         return proofs;
     }
-    let seated = chain
+
+    // A node can verify only what the validators of its own epoch have signed. So add a proof for
+    // each ended epoch in which the node could still try to vote.
+    let ended_epochs = chain
         .ended_with_seat(*key, epoch)
-        .filter(|_| !mutant!(EpochEndsWithheld));
+        .filter(|_| !mutant!(EpochEndsWithheld))
+        .take(FrontierProofs::MAX - proofs.certificates.len());
     let mut record_bytes = 0;
-    for (set, successor) in seated.take(FrontierProofs::MAX - proofs.certificates.len()) {
+    for (set, successor) in ended_epochs {
         proofs
             .certificates
             .extend(state.certificates.of(set.epoch()).cloned());
+
+        // If a recovery ended the epoch, no block shows that, and the record itself is the proof.
         if successor.record.kind.takes_effect_between_blocks() && record_bytes < MAX_RECORD_BYTES {
             record_bytes += successor.size();
             proofs.records.push(successor.clone());
@@ -55,70 +70,76 @@ pub fn proofs_for(state: &KernelState, key: &PublicKey, epoch: Epoch) -> Frontie
     proofs
 }
 
-/// Whether a validator that starts in `epoch` must not vote, although it could verify no proof: the archive has a later epoch, or the
-/// chain was restarted without it.
+/// Returns whether a validator that starts in `epoch` must not vote, even if it can verify no
+/// proof. That is so if an archive has a later epoch, or if the chain was restarted after `epoch`.
 pub fn holds(state: &KernelState, epoch: Epoch) -> bool {
-    state.membership.chain().is_some_and(|chain| {
-        state
-            .archives
-            .ahead_of(chain)
-            .is_some_and(|end| archives::has_passed(end, chain, epoch))
-            || chain.has_restart_after(epoch)
-    })
+    let Some(chain) = state.membership.chain() else {
+        return false;
+    };
+
+    let is_behind_archive = state
+        .archives
+        .ahead_of(chain)
+        .is_some_and(|archive| archives::has_passed(archive, chain, epoch));
+    is_behind_archive || chain.has_restart_after(epoch)
 }
 
-/// Whether a validator that was held at its start stays held. A restarted registry must not release
-/// it before it has read the archive again.
+/// Returns whether a validator that was held at its start stays held. A restarted registry must not
+/// release the validator before it has read the archive again.
 pub(crate) fn keeps_holding(state: &KernelState, epoch: Epoch) -> bool {
     let awaits_archive = state.archives.is_unread() && !mutant!(ReleasedBeforeArchive);
     awaits_archive || holds(state, epoch)
 }
 
-fn beats(state: &KernelState) -> impl Iterator<Item = (&Node, &Heartbeat)> {
-    state
-        .nodes
-        .all()
-        .values()
-        .filter_map(|node| Some((node, &node.live.beat.as_ref()?.1)))
+/// Returns the nodes that have sent a heartbeat, each with its last one.
+fn last_heartbeats(state: &KernelState) -> impl Iterator<Item = (&Node, &Heartbeat)> {
+    state.nodes.all().values().filter_map(|node| {
+        let (_, heartbeat) = node.live.beat.as_ref()?;
+        Some((node, heartbeat))
+    })
 }
 
-/// Returns an archive whose epoch no node of this site is known to have reached. The store alone does not decide: one that was restored
-/// from an older backup is behind the archive too, and catches up from the validators.
+/// Returns an archive that is ahead of this site: no node is known to have reached its epoch, or a
+/// quorum still votes on a timeline that the archive has left.
 pub(crate) fn unreached_archive(state: &KernelState) -> Option<&ArchiveEnd> {
     let chain = state.membership.chain()?;
-    let end = state.archives.ahead_of(chain)?;
+    let archive = state.archives.ahead_of(chain)?;
 
-    let is_unreached = beats(state)
+    // It is not enough that the store is behind the archive. A store from an older backup is behind
+    // too, although its nodes are up to date, and it then catches up from the validators.
+    let are_all_nodes_behind = last_heartbeats(state)
         .filter(|(node, _)| {
-            state.is_trusted(&node.record) || end.validators.contains(&node.record.public_key)
+            state.is_trusted(&node.record) || archive.validators.contains(&node.record.public_key)
         })
-        .all(|(_, beat)| archives::has_passed(end, chain, beat.epoch));
+        .all(|(_, heartbeat)| archives::has_passed(archive, chain, heartbeat.epoch));
 
-    (is_unreached || continues_old_timeline(state, chain, end)).then_some(end)
+    (are_all_nodes_behind || continues_old_timeline(state, chain, archive)).then_some(archive)
 }
 
-/// Whether a quorum still votes on a timeline that the archive has left. One node of the later
-/// timeline that calls this registry must not end the alarm then: the old validators acknowledge
-/// transactions, and nothing else shows that a restore would drop them.
-fn continues_old_timeline(state: &KernelState, chain: &TrackedChain, end: &ArchiveEnd) -> bool {
-    let archived_timeline = end.frontier.and_then(|archived| archived.timeline);
+/// Returns whether a quorum still votes on a timeline that the archive has left.
+///
+/// The alarm must then continue even if a node of the later timeline calls this registry. The old
+/// validators acknowledge transactions, and nothing else shows that a restore would drop them.
+fn continues_old_timeline(state: &KernelState, chain: &TrackedChain, archive: &ArchiveEnd) -> bool {
+    let archived_timeline = archive.frontier.and_then(|archived| archived.timeline);
     if archived_timeline <= Some(chain.timeline()) {
         return false;
     }
 
-    // Validators that were stopped leave their last heartbeat behind, while other nodes report on.
-    let reports = state.nodes.all().values();
-    let reports = reports.filter_map(|node| Some((node, node.live.beat.as_ref()?)));
-    let newest = reports.clone().map(|(_, (at, _))| *at).max();
-    let is_recent = |at: Now| Some(at + state.rules.timings.unhealthy_after) > newest;
+    // The last heartbeat of a stopped validator still says that it votes. So count only heartbeats
+    // that are recent, compared with the newest heartbeat of any node.
+    let nodes = state.nodes.all().values();
+    let heartbeats = nodes.filter_map(|node| Some((node, node.live.beat.as_ref()?)));
+    let newest_heartbeat_at = heartbeats.clone().map(|(_, (at, _))| *at).max();
+    let is_recent = |at: Now| Some(at + state.rules.timings.unhealthy_after) > newest_heartbeat_at;
 
-    let voters = reports.filter(|(node, (at, beat))| {
+    let old_timeline_voters = heartbeats.filter(|(node, (at, heartbeat))| {
         chain.validators.contains(&node.record.public_key)
             && is_recent(*at)
-            && beat.voting
-            && archives::has_passed(end, chain, beat.epoch)
+            && heartbeat.voting
+            && archives::has_passed(archive, chain, heartbeat.epoch)
     });
-    voters.count() >= chain.validators.quorum()
+    old_timeline_voters.count() >= chain.validators.quorum()
 }
 
 /// Returns why the site must not heal: it has forked from its archive, or is an old copy.
@@ -129,17 +150,23 @@ pub(crate) fn fence(state: &KernelState, now: Now) -> Option<Fence> {
             platform: state.rules.platform,
         });
     }
-    let (chain, archived) = (
-        state.membership.chain()?,
-        unreached_archive(state)?.frontier?,
-    );
-    let heard = beats(state)
+
+    let chain = state.membership.chain()?;
+    let archived = unreached_archive(state)?.frontier?;
+
+    // The first validators to report after the registry's start may be those that lag. Wait until
+    // all have reported, or until the others have had enough time to do so.
+    let reporting_validators = last_heartbeats(state)
         .filter(|(node, _)| chain.validators.contains(&node.record.public_key))
         .count();
-    // The first validators to report after a start may be those that lag.
-    let is_certain = heard == chain.validators.len()
-        || (heard > 0 && now >= state.rules.timings.unhealthy_after);
-    is_certain.then(|| Fence::OldCopy {
+    let have_all_reported = reporting_validators == chain.validators.len();
+    let has_waited_for_others =
+        reporting_validators > 0 && now >= state.rules.timings.unhealthy_after;
+    if !have_all_reported && !has_waited_for_others {
+        return None;
+    }
+
+    Some(Fence::OldCopy {
         platform: state.rules.platform,
         epoch: archived.epoch,
         timeline: archived
@@ -148,39 +175,43 @@ pub(crate) fn fence(state: &KernelState, now: Now) -> Option<Fence> {
     })
 }
 
-/// Whether gateways must leave a node out. One that only lags still serves what it has.
+/// Returns whether gateways must not use a node, because it may hold blocks that are not on the
+/// chain. A node that only lags may still serve the blocks that it has.
 pub(crate) fn is_quarantined(state: &KernelState, node: &Node) -> bool {
-    let Some((chain, (_, beat))) = state.membership.chain().zip(node.live.beat.as_ref()) else {
+    let Some(chain) = state.membership.chain() else {
         return false;
     };
-    // An unfit node of an ended epoch may have signed other blocks before it was exposed, below any height that can be compared.
-    let is_old = beat.unfit.as_ref().is_some_and(|why| {
-        beat.epoch < chain.validators.epoch()
-            || [UNFIT_CONFLICT, UNFIT_OLD_COPY].contains(&why.code.as_str())
+    let Some((_, heartbeat)) = &node.live.beat else {
+        return false;
+    };
+
+    // An unfit node in an ended epoch is excluded whatever its reason. Before it was exposed, it
+    // may have signed other blocks at heights for which the registry has nothing to compare.
+    let may_have_other_blocks = heartbeat.unfit.as_ref().is_some_and(|reason| {
+        heartbeat.epoch < chain.validators.epoch()
+            || [UNFIT_CONFLICT, UNFIT_OLD_COPY].contains(&reason.code.as_str())
     });
-    is_old
-        || state
-            .certificates
-            .contradiction(&node.record.public_key)
-            .is_some()
+    let key = &node.record.public_key;
+    may_have_other_blocks || state.certificates.contradiction(key).is_some()
 }
 
-/// Handles `POST /backup/disown`. It gives up final blocks, and so takes the approval of the people
-/// who approve a forced record.
+/// Handles `POST /backup/disown`, by which an operator gives up an archive's later timeline in
+/// favour of this site's. That discards final blocks, and so needs the approval of the same people
+/// as a forced record.
 pub(crate) fn disown(
     state: &mut KernelState,
     request: &DisownRequest,
 ) -> Result<(), RecoveryRefusal> {
-    let (chain, timeline) = (
-        state.membership.chain().ok_or(RecoveryRefusal::NoChain)?,
-        request.timeline,
-    );
-    let later = unreached_archive(state)
-        .and_then(|end| end.frontier?.timeline)
-        .filter(|later| *later > chain.timeline());
-    if later != Some(timeline) {
+    let chain = state.membership.chain().ok_or(RecoveryRefusal::NoChain)?;
+    let timeline = request.timeline;
+
+    let archived_timeline = unreached_archive(state).and_then(|archive| archive.frontier?.timeline);
+    let is_later_archived_timeline =
+        archived_timeline == Some(timeline) && timeline > chain.timeline();
+    if !is_later_archived_timeline {
         return Err(RecoveryRefusal::NoLaterTimeline { timeline });
     }
+
     if !chain.authorities().accepts_disown(
         &chain.document.chain(),
         &chain.validators,
@@ -192,6 +223,7 @@ pub(crate) fn disown(
             timeline: Some(timeline),
         });
     }
+
     state.archives.disown(timeline);
     Ok(())
 }

@@ -1,6 +1,7 @@
-//! What the registry knows of the [frontier](axolotl_common::frontier). [`crate::kernel::frontier`] draws the conclusions.
+//! The registry's sources of knowledge about the [frontier](axolotl_common::frontier).
+//! [`crate::kernel::frontier`] draws the conclusions.
 //!
-//! | Witness | Knows | Stops |
+//! | Source | What it provides | What that can stop |
 //! |---|---|---|
 //! | `certificates` | the highest certificate of each epoch, verified and stored | any validator that verifies it; a recovery below it |
 //! | `archives` | where each archive ends, as its archiver reports it | starting validators, healing and archiving |

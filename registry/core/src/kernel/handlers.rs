@@ -1,4 +1,5 @@
-//! One handler for each kind of input. Handlers coordinate the parts of the state, through their methods.
+//! The kernel's handlers, one for each kind of input. A handler coordinates several parts of the
+//! state, and changes them through their methods.
 
 pub(crate) mod announce;
 pub(crate) mod endorsing;

@@ -1,12 +1,12 @@
 //! The genesis, the epoch records, and the validator set in force.
 //!
-//! A record is durable, once per number, before it leaves the process. It is in force when more of its
-//! members report it than may lie.
+//! A record is durable, once per number, before it leaves the process. It is *pending* from then
+//! until it is *in force*: a planned record once more of its members report its epoch than can be
+//! Byzantine, and a recovery's record once any member does. A record that expires is *void*.
 
 pub mod chain;
 pub mod conduct;
 pub mod disruption;
-
 pub mod proposals;
 mod succession;
 pub mod tenures;
@@ -34,45 +34,56 @@ use crate::{
     },
 };
 
-/// A planned record that waited for its signature for longer is void: the nodes may be in another state than when it was
-/// decided. Far more than a signature takes, and less than it takes to lose sight of what was decided.
+/// A planned record is void if its signature takes longer than this, because the nodes may no
+/// longer be in the state for which it was planned. A working signer needs far less time.
 const SIGNATURE_TIMEOUT: Now = Now::from_secs(30);
 
 /// The chain and its validator set. Every change is persisted as it is applied.
 #[derive(Clone, Debug)]
 pub struct Membership {
     chain: Option<TrackedChain>,
+    /// Hash of a genesis that a node reported although this store has none.
     foreign: Option<Hash>,
     is_foreign_stored: bool,
+    /// The desired number of validators on a chain without owners.
     target: usize,
+    /// The epoch in force, and the head when this process first saw it in force.
     entered: (Epoch, Height),
     succession: Succession,
 }
 
 impl Membership {
+    /// Rebuilds the membership from the store.
     pub(crate) fn restored(stored: &Stored, rules: &Rules) -> Result<Self, GenesisError> {
-        let mut chain = None;
-        if let Some(genesis) = &stored.genesis {
-            let chain = chain.insert(TrackedChain::new(genesis.read()?, genesis.record.clone()));
-            for record in stored.records.values() {
-                chain.add(record.clone());
+        let chain = match &stored.genesis {
+            Some(genesis) => {
+                let mut chain = TrackedChain::new(genesis.read()?, genesis.record.clone());
+                for record in stored.records.values() {
+                    chain.add(record.clone());
+                }
+                chain.enter(stored.epoch.in_force);
+                chain.pending = stored
+                    .epoch
+                    .pending
+                    .and_then(|number| chain.records.get(&number).cloned());
+                Some(chain)
             }
-            chain.enter(stored.epoch.in_force);
-            chain.pending = stored
-                .epoch
-                .pending
-                .and_then(|number| chain.records.get(&number).cloned());
-        }
-        let requested = stored
-            .target
-            .filter(|stored| stored.setting == rules.target_nodes);
+            None => None,
+        };
+
+        // An operator's request overrides the setting, but only until the setting is changed.
+        let target_validators = match stored.target {
+            Some(request) if request.setting == rules.target_nodes => {
+                request.target.clamp(rules.min_nodes, rules.max_nodes)
+            }
+            _ => rules.target_nodes,
+        };
+
         Ok(Self {
             chain,
             foreign: stored.foreign,
             is_foreign_stored: stored.foreign.is_some(),
-            target: requested.map_or(rules.target_nodes, |stored| {
-                stored.target.clamp(rules.min_nodes, rules.max_nodes)
-            }),
+            target: target_validators,
             entered: (Epoch(0), Height(0)),
             succession: Succession::default(),
         })
@@ -89,16 +100,16 @@ impl Membership {
             .map_or(Origin::ZERO, |chain| chain.document.origin())
     }
 
-    /// Returns the hash of a genesis that a node showed although this store has none.
+    /// Returns the hash of a genesis that a node reported although this store has none.
     pub fn foreign(&self) -> Option<Hash> {
         self.foreign
     }
 
-    /// Returns the desired number of validators: the setting, or an operator's later request. With owners it is the number of
-    /// their seats.
+    /// Returns the desired number of validators: the setting, or an operator's later request. On a
+    /// chain with owners it is the number of their seats.
     pub fn target(&self) -> usize {
         self.ownership()
-            .map_or(self.target, |owned| owned.seats.len())
+            .map_or(self.target, |ownership| ownership.seats.len())
     }
 
     /// Returns the owners in force; `None` on a chain without owners.
@@ -112,13 +123,13 @@ impl Membership {
         (epoch, head.max(self.origin().height()))
     }
 
-    /// Whether an epoch of the chain has named this key as a validator.
+    /// Returns whether any record has named this key as a validator.
     pub fn has_named(&self, key: &PublicKey) -> bool {
         let chain = self.chain.as_ref();
         chain.is_some_and(|chain| chain.has_named(key))
     }
 
-    /// Whether a key votes in the epoch in force, or will by a record that is signed.
+    /// Returns whether a key has a seat in the epoch in force, or in a record that may take force.
     pub fn has_or_gets_seat(&self, key: &PublicKey) -> bool {
         self.chain.as_ref().is_some_and(|chain| {
             chain.validators.contains(key) || chain.called().any(|member| member.public_key == *key)
@@ -134,8 +145,9 @@ impl Membership {
         self.entered = (epoch, head);
     }
 
-    /// Records that a node showed a genesis although this store has none, which rules out forming one. Only a trusted node's
-    /// claim outlasts this process, so that a stranger cannot spoil the store.
+    /// Records that a node reported a genesis although this store has none, which rules out forming
+    /// one. Only a trusted node's report is stored. Otherwise any node with the join token could
+    /// make the store unusable for ever.
     pub(crate) fn note_foreign(
         &mut self,
         genesis: Hash,
@@ -147,6 +159,7 @@ impl Membership {
             out.persist(Write::ForeignGenesis(genesis));
             self.is_foreign_stored = true;
         }
+
         if self.foreign.is_none() {
             self.foreign = Some(genesis);
             out.event(&ClusterEvent::StoreLost {
@@ -156,7 +169,7 @@ impl Membership {
         }
     }
 
-    /// Stores the genesis.
+    /// Stores the genesis, and starts to track its chain.
     pub(crate) fn form(
         &mut self,
         document: GenesisDocument,
@@ -171,28 +184,34 @@ impl Membership {
         self.chain = Some(TrackedChain::new(document, record));
     }
 
-    /// Stores a record that is not in force yet.
+    /// Stores a record that is not in force yet. Its source determines whether it becomes pending.
     pub(crate) fn add(&mut self, signed: SignedRecord, source: Source, out: &mut Output) {
         let Some(chain) = &mut self.chain else { return };
         let in_force = chain.validators.epoch();
-        let pending =
+        let pending_epoch =
             |chain: &TrackedChain| chain.pending.as_ref().map(|signed| signed.record.number);
+
         match source {
-            Source::Reported
-                if pending(chain).max(Some(in_force)) >= Some(signed.record.number) => {}
-            Source::Planner | Source::Recovery(_) | Source::Reported => {
+            Source::Planner => {
                 chain.pending = Some(signed.clone());
+                chain.pending_since = out.at.now;
+            }
+            Source::Recovery(_) => chain.pending = Some(signed.clone()),
+            Source::Reported => {
+                // A reported record must not displace a newer one.
+                let newest_epoch = pending_epoch(chain).max(Some(in_force));
+                if Some(signed.record.number) > newest_epoch {
+                    chain.pending = Some(signed.clone());
+                }
             }
             Source::AdoptedBlock => chain.pending = None,
         }
-        if source == Source::Planner {
-            chain.pending_since = out.at.now;
-        }
         chain.add(signed.clone());
+
         let signed = Box::new(signed);
         let epoch = StoredEpoch {
             in_force,
-            pending: pending(chain),
+            pending: pending_epoch(chain),
         };
         out.persist(match source {
             Source::Planner | Source::Reported => Write::Record { signed, epoch },
@@ -206,8 +225,8 @@ impl Membership {
         out.push(Effect::NotifyStreams);
     }
 
-    /// Adds the signature of the record that waits for it. One that ends a recovery is never too late, since its members have
-    /// staged it. Any other signature changes nothing.
+    /// Adds an external signer's signature to the pending record. Ignores a signature that is
+    /// invalid, or for which no record waits.
     pub(crate) fn put_signature(
         &mut self,
         authority: &PublicKey,
@@ -218,19 +237,24 @@ impl Membership {
         let Some(chain) = self.chain.as_mut() else {
             return;
         };
-        let waiting = chain.unsigned();
-        let waiting = waiting.filter(|signed| signed.record.number == number);
-        let Some(mut signed) = waiting.cloned() else {
+        let unsigned = chain
+            .unsigned()
+            .filter(|pending| pending.record.number == number);
+        let Some(mut signed) = unsigned.cloned() else {
             return;
         };
+
         signed.signature = signature;
         if !signed.verify(&chain.document.chain(), authority) {
             return;
         }
         out.persist(Write::Signature(Box::new(signed.clone())));
         chain.add(signed.clone());
-        let age = out.at.now.saturating_sub(chain.pending_since);
-        if signed.record.kind.is_planned() && age > SIGNATURE_TIMEOUT {
+
+        // Only a planned record can be signed too late. The record of a recovery must take force
+        // whenever it is signed, because its members have staged it.
+        let signing_time = out.at.now.saturating_sub(chain.pending_since);
+        if signed.record.kind.is_planned() && signing_time > SIGNATURE_TIMEOUT {
             chain.pending = None;
             out.persist(Write::Epoch(StoredEpoch {
                 in_force: chain.validators.epoch(),
@@ -241,29 +265,33 @@ impl Membership {
             chain.pending_since = out.at.now;
             chain.pending = Some(signed);
         }
+
         out.push(Effect::NotifyStreams);
         out.push(Effect::Replan);
     }
 
-    /// Stores the valid approvals that a proposal lacks, so that they outlast a restart of all nodes.
+    /// Stores the valid approvals that a proposal lacks, so that they survive a restart of all
+    /// nodes, which keep approvals only in memory.
     pub(crate) fn add_approvals(&mut self, epoch: Epoch, offered: &[Approval], out: &mut Output) {
         let Some(chain) = &mut self.chain else { return };
         let Some(TrackedProposal { signed, old, .. }) = chain.proposal(epoch) else {
             return;
         };
-        let news = chain
-            .authorities()
-            .new_approvals(&chain.document.chain(), old, signed, offered);
-        if news.is_empty() {
+
+        let new_approvals =
+            chain
+                .authorities()
+                .new_approvals(&chain.document.chain(), old, signed, offered);
+        if new_approvals.is_empty() {
             return;
         }
+
         let mut signed = signed.clone();
-        signed.approvals.extend(news);
+        signed.approvals.extend(new_approvals);
         out.persist(Write::Signature(Box::new(signed.clone())));
-        if let Some(pending) = chain
-            .pending
-            .as_mut()
-            .filter(|pending| pending.record.number == epoch)
+
+        if let Some(pending) = &mut chain.pending
+            && pending.record.number == epoch
         {
             pending.clone_from(&signed);
         }
@@ -271,27 +299,29 @@ impl Membership {
         out.push(Effect::NotifyStreams);
     }
 
-    /// Applies what nodes report about the pending record. Returns whether it took force or expired.
+    /// Applies the nodes' reports to the pending record. Returns whether that record is settled:
+    /// it expired, or it or a record that it replaced took force.
     pub(crate) fn follow(&mut self, reports: &[ChainReport], out: &mut Output) -> bool {
         let Some(chain) = &mut self.chain else {
             return false;
         };
-        let Some(news) = chain.news(reports) else {
+        let Some(outcome) = chain.news(reports) else {
             return false;
         };
-        let settled = |in_force| {
+
+        let without_pending = |in_force| {
             Write::Epoch(StoredEpoch {
                 in_force,
                 pending: None,
             })
         };
-        match news {
+        match outcome {
             EpochNews::InForce(epoch) => {
-                out.persist(settled(epoch));
-                enter(chain, epoch, out);
+                out.persist(without_pending(epoch));
+                enter_and_announce(chain, epoch, out);
             }
             EpochNews::Void(epoch) => {
-                out.persist(settled(chain.validators.epoch()));
+                out.persist(without_pending(chain.validators.epoch()));
                 chain.pending = None;
                 out.push(Effect::NotifyStreams);
                 out.push(Effect::Replan);
@@ -301,13 +331,15 @@ impl Membership {
         true
     }
 
-    /// Returns the validators to ask for the record that succeeded theirs, unless they were asked a moment ago.
+    /// Returns the validators to ask which record succeeded their epoch, and records the request.
+    /// Returns `None` if they were asked too recently.
     pub(crate) fn ask_successor(&mut self, now: Now) -> Option<&ValidatorSet> {
         let chain = self.chain.as_ref()?;
         self.succession.ask(now).then_some(&chain.validators)
     }
 
-    /// Counts a validator's answer to that question. Returns whether the record took force.
+    /// Counts a validator's report of the record that succeeded its epoch. Once enough validators
+    /// agree, stores that record and puts it into force. Returns whether that happened.
     pub(crate) fn learn(&mut self, key: PublicKey, signed: SignedRecord, out: &mut Output) -> bool {
         let Some(chain) = &mut self.chain else {
             return false;
@@ -315,6 +347,7 @@ impl Membership {
         let Some(signed) = self.succession.count(chain, key, signed) else {
             return false;
         };
+
         let in_force = signed.record.number;
         tracing::warn!(epoch = %in_force, "the store was missing an epoch; learned it from the validators");
         out.persist(Write::Learned {
@@ -325,7 +358,7 @@ impl Membership {
             },
         });
         chain.add(signed);
-        enter(chain, in_force, out);
+        enter_and_announce(chain, in_force, out);
         true
     }
 }
@@ -333,19 +366,21 @@ impl Membership {
 /// Where a new record comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// This registry planned it.
+    /// This registry planned the record.
     Planner,
-    /// It completes this registry's recovery under a ballot.
+    /// The record completes this registry's recovery under the given ballot.
     Recovery(Ballot),
-    /// A node reported it, with proof.
+    /// A node reported the record, with the signatures of known validators.
     Reported,
-    /// The block that a recovery adopts carries it, which voids this store's own planned records.
+    /// The record is in the block that a recovery adopts. That voids this store's own planned
+    /// records.
     AdoptedBlock,
 }
 
-/// Puts an epoch into force that is durable.
-fn enter(chain: &mut TrackedChain, epoch: Epoch, out: &mut Output) {
+/// Puts an epoch into force, and announces that. The caller must have persisted the change.
+fn enter_and_announce(chain: &mut TrackedChain, epoch: Epoch, out: &mut Output) {
     chain.enter(epoch);
+
     let set = &chain.validators;
     out.push(Effect::NotifyStreams);
     out.push(Effect::Replan);

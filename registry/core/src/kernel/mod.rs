@@ -1,4 +1,5 @@
-//! The kernel: everything that safety rests on. It imports no feature, and only it can have a record signed; `tidy` checks both.
+//! The kernel: all of the registry's logic that safety rests on. It imports no feature, and it is
+//! the only code that can have an epoch record signed. `tidy` checks both rules.
 //!
 //! | Question | Module |
 //! |---|---|
@@ -6,12 +7,16 @@
 //! | When does a validator lose its seat? | `observe::seats`, then [`planner`] |
 //! | What may be done right now? | [`planner::permits`], `observe::fences` |
 //! | How is a lost quorum recovered? | [`recovery`] |
-//! | Who is an old copy? | [`frontier`] |
+//! | Is a node or a site an outdated copy of the chain? | [`frontier`] |
 //! | What signs records? | `handlers::{records, healing, proposals, registrar}`, through [`settings`] |
 //! | What do features ask of the planner? | `feature_requests` |
 //!
-//! A module imports only those that follow it here: `handlers` change the state for an input; `discovery` answers nodes; `observe`
-//! derives the inputs of [`planner`] and [`recovery`]; [`state`] holds the parts, each with private fields.
+//! The modules form layers, and each imports only from those listed after it:
+//!
+//! 1. `handlers` change the state in response to an input.
+//! 2. `discovery` builds the answers to nodes.
+//! 3. `observe` derives the inputs of [`planner`] and [`recovery`].
+//! 4. [`state`] holds the parts of the state, each of which has private fields.
 
 pub(crate) mod discovery;
 pub mod failover;

@@ -26,47 +26,53 @@ use crate::{
     },
 };
 
-/// Most directives that wait for one node; the oldest is dropped first, since the rules repeat their
-/// directives.
+/// Limit on the directives that are queued for one node. The oldest is dropped first, which is safe
+/// because the rules repeat a directive for as long as it is needed.
 pub const MAX_DIRECTIVES: usize = 8;
 
-/// Free space that a node can use up between two heartbeats.
+/// A disk with less free space counts as full: a node can use this much between two heartbeats.
 const FULL_BELOW_BYTES: u64 = 16 << 20;
 
 impl Node {
-    /// Whether the node reports that its data directory has vanished.
-    pub fn has_lost_data(&self) -> bool {
-        self.live
-            .beat
-            .as_ref()
-            .is_some_and(|(_, beat)| beat.data_lost)
+    /// Returns the last heartbeat of the node's current process, however old it is.
+    pub(crate) fn last_heartbeat(&self) -> Option<&Heartbeat> {
+        self.live.beat.as_ref().map(|(_, heartbeat)| heartbeat)
     }
 
-    /// Whether the node last reported that its disk or its consensus thread does not respond.
+    /// Returns whether the node reports that its data directory has vanished.
+    pub fn has_lost_data(&self) -> bool {
+        self.last_heartbeat()
+            .is_some_and(|heartbeat| heartbeat.data_lost)
+    }
+
+    /// Returns whether the node last reported that its disk or consensus thread does not respond.
     pub fn is_hung(&self) -> bool {
         self.live.beat.is_some() && self.live.hung_since.is_some()
     }
 
-    /// Returns the free bytes that the node last reported, if they were too few to run.
+    /// Returns the free bytes that the node last reported, if they were too few for it to run.
     pub(crate) fn full_disk(&self) -> Option<u64> {
         self.live.free_bytes.filter(|free| *free < FULL_BELOW_BYTES)
     }
 
-    /// Returns how the node retains blocks, by its last heartbeat.
+    /// Returns how the node retains blocks, according to its last heartbeat.
     pub(crate) fn history(&self) -> Option<HistoryReport> {
-        self.live.beat.as_ref()?.1.history
+        self.last_heartbeat()?.history
     }
 
-    /// Returns the size of a full copy's data, as last reported; 0 if it is unknown, or the node is no full copy.
+    /// Returns the size of a full copy's data, as last reported. Returns 0 if the size is unknown,
+    /// or the node is not a full copy.
     pub(crate) fn full_copy_bytes(&self) -> u64 {
-        let resources = self.live.beat.as_ref().and_then(|(_, beat)| beat.resources);
+        let resources = self
+            .last_heartbeat()
+            .and_then(|heartbeat| heartbeat.resources);
         match resources {
             Some(resources) if self.record.full_copy => resources.data_bytes,
             _ => self.record.full_copy_bytes,
         }
     }
 
-    /// Returns the size budget that applies to the node, by its last heartbeat.
+    /// Returns the size budget that applies to the node's data, according to its last heartbeat.
     pub(crate) fn budget(&self) -> Option<DataBudget> {
         self.history()?.applied_budget()
     }
@@ -77,22 +83,28 @@ impl Node {
 pub struct Nodes {
     nodes: BTreeMap<NodeId, Node>,
     keys: BTreeMap<PublicKey, NodeId>,
-    /// Requests that all unknown keys together may still make.
+    /// The rate limit that all unregistered keys share.
     unknown: Bucket,
-    /// The same for validators' keys and instance tokens, so that strangers cannot keep a replacement from registering.
+    /// A separate rate limit for unregistered keys that the registry expects, such as those of
+    /// validators and of managed instances. Otherwise strangers could keep a replacement from
+    /// registering.
     instances: Bucket,
 }
 
 impl Nodes {
+    /// Builds the table from the records in the store.
     pub(crate) fn restored(records: impl Iterator<Item = NodeRecord>) -> Self {
-        let bucket = Bucket::new(UNKNOWN_PER_SECOND, UNKNOWN_BURST);
+        let rate_limit = Bucket::new(UNKNOWN_PER_SECOND, UNKNOWN_BURST);
         let mut nodes = Self {
             nodes: BTreeMap::new(),
             keys: BTreeMap::new(),
-            unknown: bucket.clone(),
-            instances: bucket,
+            unknown: rate_limit.clone(),
+            instances: rate_limit,
         };
-        records.for_each(|record| nodes.apply_record(record, None));
+
+        for record in records {
+            nodes.apply_record(record, None);
+        }
         nodes
     }
 
@@ -111,27 +123,32 @@ impl Nodes {
         self.nodes.get(self.keys.get(key)?)
     }
 
-    /// Returns the later keys that were started under the same label as this one.
+    /// Returns the nodes that registered after `earlier`, and asked for the label that `earlier`
+    /// has or asked for. That happens when a machine is rebuilt, or its key is rotated.
     pub(crate) fn namesakes<'a>(
         &'a self,
         earlier: &'a NodeRecord,
     ) -> impl Iterator<Item = &'a NodeRecord> {
-        let is_its = |label: &NodeId| {
+        let is_label_of_earlier = |label: &NodeId| {
             *label == earlier.label || Some(label) == earlier.requested_label.as_ref()
         };
         let records = self.nodes.values().map(|node| &node.record);
         records.filter(move |later| {
-            later.number > earlier.number && later.requested_label.as_ref().is_some_and(is_its)
+            later.number > earlier.number
+                && later
+                    .requested_label
+                    .as_ref()
+                    .is_some_and(is_label_of_earlier)
         })
     }
 
-    /// Returns the registered node that a managed instance runs, if it registered.
-    pub fn node_run_by(&self, managed: &NodeId) -> Option<&Node> {
-        let runs = |node: &&Node| {
-            node.record.superseded_by.is_none() && node.record.instance.as_ref() == Some(managed)
-        };
-        let nodes = self.nodes.values().filter(runs);
-        nodes.max_by_key(|node| node.record.number)
+    /// Returns the node that a managed instance runs, if that node has registered.
+    pub fn node_run_by(&self, instance: &NodeId) -> Option<&Node> {
+        self.nodes
+            .values()
+            .filter(|node| node.record.superseded_by.is_none())
+            .filter(|node| node.record.instance.as_ref() == Some(instance))
+            .max_by_key(|node| node.record.number)
     }
 
     /// Returns the node with this key.
@@ -139,54 +156,38 @@ impl Nodes {
         self.nodes.get_mut(self.keys.get(key)?)
     }
 
-    /// Applies a durable record. `heard` is when the node registered; `None` when the record was read from
-    /// the store.
-    pub fn apply_record(&mut self, record: NodeRecord, heard: Option<Now>) {
+    /// Adds or replaces a node's record in memory. `registered_at` is set if the record comes from
+    /// a registration, which also counts as a sign of life.
+    pub fn apply_record(&mut self, record: NodeRecord, registered_at: Option<Now>) {
         self.keys.insert(record.public_key, record.label.clone());
-        match self.nodes.get_mut(&record.label) {
-            Some(node) => {
-                if node.record.incarnation != record.incarnation {
-                    node.live.beat = None;
-                    node.live.caught_up_since = None;
-                    node.live.counter = record.counter;
-                }
-                if record.leaving.is_none() {
-                    // An order that was queued after a drained node had exited would stop its next process.
-                    node.live
-                        .orders
-                        .retain(|order| !matches!(order, Directive::Stop { .. }));
-                }
-                node.live.counter = node.live.counter.max(record.counter);
-                if heard.is_some() {
-                    node.live.heard = heard;
-                    node.live.heard_ms = record.registered_ms;
-                }
-                node.record = record;
-            }
-            None => {
-                let live = Live {
-                    heard,
-                    called_before: false,
-                    heard_ms: heard.map_or(0, |_| record.registered_ms),
-                    hung_since: None,
-                    free_bytes: None,
-                    disk_id: None,
-                    counter: record.counter,
-                    beat: None,
-                    head: Height(0),
-                    bucket: Bucket::of_key(),
-                    refusals: Bucket::of_key(),
-                    stream: 0,
-                    caught_up_since: None,
-                    disk: DiskTrend::restored(record.growth),
-                    is_fetching: false,
-                    history_ordered: None,
-                    orders: VecDeque::new(),
-                };
-                self.nodes
-                    .insert(record.label.clone(), Node { record, live });
-            }
+        let Some(node) = self.nodes.get_mut(&record.label) else {
+            let live = Live::new(&record, registered_at);
+            self.nodes
+                .insert(record.label.clone(), Node { record, live });
+            return;
+        };
+
+        // The reports and the request counter of the previous incarnation no longer apply.
+        if node.record.incarnation != record.incarnation {
+            node.live.beat = None;
+            node.live.caught_up_since = None;
+            node.live.counter = record.counter;
         }
+        node.live.counter = node.live.counter.max(record.counter);
+
+        // A stop directive that was queued after a drained node had exited would stop the node's
+        // next process.
+        if record.leaving.is_none() {
+            node.live
+                .orders
+                .retain(|directive| !matches!(directive, Directive::Stop { .. }));
+        }
+
+        if registered_at.is_some() {
+            node.live.heard = registered_at;
+            node.live.heard_ms = record.registered_ms;
+        }
+        node.record = record;
     }
 
     /// Forgets a registered node that was removed.
@@ -196,8 +197,8 @@ impl Nodes {
         }
     }
 
-    /// Accepts the counter of a signed request: it must be above the last one of the same key and
-    /// incarnation.
+    /// Checks a signed request against replay and against the key's rate limit. The request's
+    /// `counter` must be above the last one of the same key and incarnation.
     ///
     /// # Errors
     /// [`CallRefusal::Replay`] or [`CallRefusal::TooMany`].
@@ -205,6 +206,7 @@ impl Nodes {
         let Some(node) = self.by_key_mut(key) else {
             return self.count_unknown(now, false);
         };
+
         if counter <= node.live.counter {
             return Err(CallRefusal::Replay {
                 what: "counter",
@@ -213,6 +215,7 @@ impl Nodes {
             });
         }
         node.live.counter = counter;
+
         if node.live.bucket.take(now) {
             Ok(())
         } else {
@@ -220,23 +223,29 @@ impl Nodes {
         }
     }
 
-    /// Counts a request of a key that is not on record; `is_own` when the key is a validator's, or came with the token
-    /// of an instance.
+    /// Checks a request of an unregistered key against the shared rate limit. A key `is_expected`
+    /// if it is a validator's, is endorsed, or came with the token of an instance.
     ///
     /// # Errors
     /// [`CallRefusal::TooMany`].
-    pub fn count_unknown(&mut self, now: Now, is_own: bool) -> Result<(), CallRefusal> {
-        let bucket = match is_own {
-            true => &mut self.instances,
-            false => &mut self.unknown,
+    pub fn count_unknown(&mut self, now: Now, is_expected: bool) -> Result<(), CallRefusal> {
+        let rate_limit = if is_expected {
+            &mut self.instances
+        } else {
+            &mut self.unknown
         };
-        bucket.take(now).then_some(()).ok_or(CallRefusal::TooMany)
+
+        if rate_limit.take(now) {
+            Ok(())
+        } else {
+            Err(CallRefusal::TooMany)
+        }
     }
 
-    /// Whether `key` may act for `label`.
+    /// Returns the node with this key, after checking that it is registered under `label`.
     ///
     /// # Errors
-    /// When the key is unknown, or its label is another.
+    /// When the key is unknown, or has another label.
     pub fn speaks_for(&self, key: &PublicKey, label: &NodeId) -> Result<&Node, CallRefusal> {
         match self.by_key(key) {
             Some(node) if node.record.label == *label => Ok(node),
@@ -252,42 +261,54 @@ impl Nodes {
         }
     }
 
-    /// Queues a directive for a node, other than those that let it catch up. A directive about a recovery
-    /// replaces one that waits.
-    pub fn order(&mut self, label: &NodeId, order: Directive) {
-        if let Some(node) = self.nodes.get_mut(label) {
-            if is_of_recovery(&order) {
-                node.live.orders.retain(|waiting| !is_of_recovery(waiting));
-            }
-            if node.live.orders.len() == MAX_DIRECTIVES {
-                node.live.orders.pop_front();
-            }
-            node.live.orders.push_back(order);
+    /// Queues a directive, to be sent to a node once. A directive about a recovery replaces any
+    /// earlier one about a recovery that is still queued.
+    pub fn order(&mut self, label: &NodeId, directive: Directive) {
+        let Some(node) = self.nodes.get_mut(label) else {
+            return;
+        };
+        let queue = &mut node.live.orders;
+
+        if is_recovery_directive(&directive) {
+            queue.retain(|queued| !is_recovery_directive(queued));
         }
+        if queue.len() == MAX_DIRECTIVES {
+            queue.pop_front();
+        }
+        queue.push_back(directive);
     }
 
-    /// Queues a directive about a node's blocks, unless it got one within `interval`.
+    /// Queues a directive about the blocks that a node keeps, at most once per `interval`.
     pub(crate) fn order_history(
         &mut self,
         label: &NodeId,
-        order: Directive,
+        directive: Directive,
         interval: Duration,
         out: &mut Output,
     ) {
         let now = out.at.now;
-        // It displaces no other directive, and does not wait for a stream: it would be out of date.
-        if let Some(Node { live, .. }) = self.nodes.get_mut(label)
-            && live.stream != 0
-            && live.orders.len() < MAX_DIRECTIVES
-            && live.history_ordered.is_none_or(|at| now >= at + interval)
-        {
-            live.history_ordered = Some(now);
-            live.orders.push_back(order);
-            out.push(Effect::NotifyStreams);
+        let Some(Node { live, .. }) = self.nodes.get_mut(label) else {
+            return;
+        };
+
+        // Drop the directive if no stream is open, because it would be out of date on delivery.
+        // Drop it too if the queue is full, so that it displaces no other directive.
+        if live.stream == 0 || live.orders.len() >= MAX_DIRECTIVES {
+            return;
         }
+        if live
+            .history_ordered
+            .is_some_and(|queued_at| now < queued_at + interval)
+        {
+            return;
+        }
+
+        live.history_ordered = Some(now);
+        live.orders.push_back(directive);
+        out.push(Effect::NotifyStreams);
     }
 
-    /// Handles a heartbeat without a body: the node is alive, and its state is the one that it reported last.
+    /// Records a heartbeat without a body: the node is alive, and its last report still applies.
     pub fn touch(&mut self, now: Now, wall_ms: u64, label: &NodeId) {
         if let Some(node) = self.nodes.get_mut(label) {
             node.live.heard = Some(now);
@@ -295,71 +316,87 @@ impl Nodes {
         }
     }
 
-    /// Stores a changed record.
+    /// Persists a changed record, and applies it.
     pub(crate) fn put(&mut self, record: NodeRecord, out: &mut Output) {
         out.persist(Write::Nodes(vec![record.clone()]));
         self.apply_record(record, None);
     }
 
-    /// Records a heartbeat that was checked.
+    /// Records a heartbeat that the caller has validated.
     pub(crate) fn report(
         &mut self,
         at: Moment,
-        beat: Heartbeat,
+        heartbeat: Heartbeat,
         is_caught_up: bool,
-        mut context: DiskContext,
+        mut disk_context: DiskContext,
     ) {
-        let Some(Node { live, .. }) = self.nodes.get_mut(&beat.node_id) else {
+        let Some(Node { live, .. }) = self.nodes.get_mut(&heartbeat.node_id) else {
             return;
         };
         live.heard = Some(at.now);
         live.heard_ms = at.wall_ms;
-        live.head = beat.height;
-        let since = live
-            .hung_since
-            .filter(|_| live.beat.is_some())
-            .unwrap_or(at.now);
-        live.hung_since = beat
+        live.head = heartbeat.height;
+        live.caught_up_since = is_caught_up.then(|| live.caught_up_since.unwrap_or(at.now));
+
+        // If this is the first heartbeat of a process, any recorded hang was that of an earlier
+        // process.
+        let is_hung = heartbeat
             .unfit
             .as_ref()
-            .is_some_and(|why| why.code == HUNG)
-            .then_some(since);
-        // A node of release 0.5 reports no resources in its first second, which must not end the alert about its disk.
-        if let Some(found) = beat.resources.filter(|found| found.disk_total_bytes > 0) {
-            live.free_bytes = Some(found.disk_free_bytes);
-            live.disk_id = Some(found.disk_id).filter(|id| *id != 0);
+            .is_some_and(|reason| reason.code == HUNG);
+        let ongoing_hang_since = live.hung_since.filter(|_| live.beat.is_some());
+        live.hung_since = is_hung.then_some(ongoing_hang_since.unwrap_or(at.now));
+
+        // Keep the previous disk figures if the heartbeat has none. A node of release 0.5 reports
+        // no resources in its first second, and that must not clear the alert about its disk.
+        if let Some(resources) = heartbeat.resources
+            && resources.disk_total_bytes > 0
+        {
+            live.free_bytes = Some(resources.disk_free_bytes);
+            live.disk_id = Some(resources.disk_id).filter(|id| *id != 0);
         }
-        live.caught_up_since = is_caught_up.then(|| live.caught_up_since.unwrap_or(at.now));
-        let before = live.beat.as_ref().map(|(_, before)| before);
-        let was_fetching =
-            std::mem::replace(&mut live.is_fetching, disk::is_fetching(before, &beat));
-        if let Some(resources) = beat.resources {
-            context.is_fetching |= was_fetching || live.is_fetching;
-            live.disk.add(at.now, beat.incarnation, resources, context);
+
+        // The disk forecast skips the time between two heartbeats if the node was fetching data in
+        // bulk at either of them.
+        let previous_heartbeat = live.beat.as_ref().map(|(_, previous)| previous);
+        let was_fetching = live.is_fetching;
+        live.is_fetching = disk::is_fetching(previous_heartbeat, &heartbeat);
+        if let Some(resources) = heartbeat.resources {
+            disk_context.is_fetching |= was_fetching || live.is_fetching;
+            live.disk
+                .add(at.now, heartbeat.incarnation, resources, disk_context);
         }
-        live.beat = Some((at.now, beat));
+
+        live.beat = Some((at.now, heartbeat));
     }
 
     /// Drops the reports of an instance that exited: they say nothing about its next process.
     pub(crate) fn exited(&mut self, instance: &NodeId) {
-        let key = self
+        let Some(key) = self
             .node_run_by(instance)
-            .map(|node| node.record.public_key);
-        if let Some(Node { live, .. }) = key.and_then(|key| self.by_key_mut(&key)) {
-            live.called_before |= live.heard.take().is_some();
-            live.stream = 0;
-            live.beat = None;
-            live.caught_up_since = None;
-        }
+            .map(|node| node.record.public_key)
+        else {
+            return;
+        };
+        let Some(Node { live, .. }) = self.by_key_mut(&key) else {
+            return;
+        };
+
+        live.called_before |= live.heard.is_some();
+        live.heard = None;
+        live.stream = 0;
+        live.beat = None;
+        live.caught_up_since = None;
     }
 
-    /// Counts a signed refusal for a second process with this key; returns whether the rate limit allows it.
+    /// Counts a signed refusal of a second process with this key. Returns whether the rate limit
+    /// allows the refusal to be signed.
     pub(crate) fn count_refusal(&mut self, now: Now, key: &PublicKey) -> bool {
         self.by_key_mut(key)
             .is_some_and(|node| node.live.refusals.take(now))
     }
 
-    /// Sets the number of a node's control stream; 0 closes it.
+    /// Sets the number of a node's open control stream. The number 0 means that none is open.
     pub(crate) fn set_stream(&mut self, label: &NodeId, number: u64) {
         if let Some(node) = self.nodes.get_mut(label) {
             node.live.stream = number;
@@ -376,7 +413,8 @@ impl Nodes {
     /// Asks every connected node for a heartbeat, unless such a request is queued already.
     pub(crate) fn probe(&mut self, out: &mut Output) {
         for Node { live, .. } in self.nodes.values_mut() {
-            if !live.orders.contains(&Directive::Probe) && live.stream != 0 {
+            let is_connected = live.stream != 0;
+            if is_connected && !live.orders.contains(&Directive::Probe) {
                 live.orders.push_back(Directive::Probe);
             }
         }
@@ -389,57 +427,84 @@ impl Nodes {
     }
 }
 
-/// A registered node: the part that is lost with the process.
+/// What the registry knows about a node in memory only, and loses when it restarts.
 #[derive(Clone, Debug)]
 pub struct Live {
-    /// Last registration or heartbeat.
+    /// When the node's current process last registered or sent a heartbeat.
     pub heard: Option<Now>,
-    /// Whether an earlier process of the node has called this process of the registry.
+    /// Whether a process of the node that has since exited called this registry process.
     pub called_before: bool,
-    /// The same by the wall clock, milliseconds since 1970; 0 if this process has not heard the node.
+    /// When the node last registered or sent a heartbeat, in milliseconds since 1970; 0 if it has
+    /// not called this registry process.
     pub heard_ms: u64,
-    /// Highest request counter of this incarnation.
+    /// The highest request counter of the node's current incarnation.
     pub counter: u64,
-    /// Last heartbeat and when it came.
+    /// The last heartbeat of the node's current process, and when it was received.
     pub beat: Option<(Now, Heartbeat)>,
-    /// Head in the last heartbeat, also of a process that has ended.
+    /// The height in the last heartbeat. It is kept when the node's process exits.
     pub head: Height,
-    /// Free space on its disk, likewise.
+    /// The last reported free space on the node's disk. It is kept when the node's process exits.
     pub free_bytes: Option<u64>,
-    /// The file system of that report.
+    /// Identifies the file system to which `free_bytes` refers.
     pub(crate) disk_id: Option<u32>,
-    /// Since when its heartbeats say that it is hung.
+    /// Since when the node's heartbeats say that it is hung.
     pub hung_since: Option<Now>,
-    /// Requests that the node may still make.
+    /// The rate limit on the node's requests.
     pub bucket: Bucket,
-    /// Requests that other processes with the node's key may still make, to be refused.
+    /// The rate limit on signed refusals of other processes that use the node's key.
     pub refusals: Bucket,
-    /// Number of the node's newest control stream; 0 when none is open.
+    /// The number of the node's newest control stream; 0 when none is open.
     pub stream: u64,
-    /// Since when the node reports that it has caught up.
+    /// Since when the node's heartbeats show that it has caught up.
     pub caught_up_since: Option<Now>,
-    /// Space left for the node's data.
+    /// The forecast of when the node's disk will be full.
     pub disk: DiskTrend,
     /// Whether the node was fetching data in bulk at its last heartbeat.
     pub is_fetching: bool,
-    /// When the node was last sent a directive about its blocks.
+    /// When a directive about the blocks that the node keeps was last queued.
     pub history_ordered: Option<Now>,
-    /// Directives other than those that let the node catch up, to be sent once; see [`MAX_DIRECTIVES`].
+    /// The directives that are to be sent once; see [`MAX_DIRECTIVES`]. Peer lists and epoch
+    /// records need no queue, because each control stream derives them from the state.
     pub orders: VecDeque<Directive>,
+}
+
+impl Live {
+    /// Returns the state of a node that was read from the store, or has just registered.
+    fn new(record: &NodeRecord, registered_at: Option<Now>) -> Self {
+        Self {
+            heard: registered_at,
+            called_before: false,
+            heard_ms: registered_at.map_or(0, |_| record.registered_ms),
+            hung_since: None,
+            free_bytes: None,
+            disk_id: None,
+            counter: record.counter,
+            beat: None,
+            head: Height(0),
+            bucket: Bucket::of_key(),
+            refusals: Bucket::of_key(),
+            stream: 0,
+            caught_up_since: None,
+            disk: DiskTrend::restored(record.growth),
+            is_fetching: false,
+            history_ordered: None,
+            orders: VecDeque::new(),
+        }
+    }
 }
 
 /// A registered node.
 #[derive(Clone, Debug)]
 pub struct Node {
-    /// Durable part.
+    /// The part that is in the store.
     pub record: NodeRecord,
-    /// Volatile part.
+    /// The part that is in memory only.
     pub live: Live,
 }
 
-fn is_of_recovery(order: &Directive) -> bool {
+fn is_recovery_directive(directive: &Directive) -> bool {
     matches!(
-        order,
+        directive,
         Directive::SealPreview { .. } | Directive::Seal { .. } | Directive::Stage { .. }
     )
 }

@@ -1,4 +1,5 @@
-//! Read-only judgements of the state, from which the planner, recoveries and views work.
+//! Derives from the kernel's state what the planner, recoveries and views need to know, such as the
+//! condition of each validator. Nothing here changes the state. [`snapshot`] assembles the parts.
 
 pub(crate) mod access;
 pub(crate) mod archives;

@@ -1,37 +1,45 @@
-//! The planner: pure functions from [`Desired`] and [`Observed`] state to actions and reasons for waiting. `crate::planning` calls
-//! them together with the rules of the features.
+//! The planner: pure functions from the [`Desired`] and the [`Observed`] state to actions and
+//! reasons for waiting. `crate::planning` calls them together with the rules of the features.
 //!
-//! [`permits`] says which operations are refused at present; rules 1, 2 and 16 to 18 are rows of that table.
+//! An *instance* is the process, container or pod in which the runtime runs a node. A *candidate*
+//! is a node without a seat that may get one. A seat is *outgoing* if its validator has failed or
+//! is leaving. A *newcomer* is a candidate that takes a seat.
+//!
+//! [`permits`] says which operations are refused at present. Rules 1, 2 and 16 to 18 are rows of
+//! that table.
 //!
 //! # Rules
-//! 1. A shutdown stops everything, followers first and newest first, and starts nothing.
+//! 1. A shutdown stops every node and starts none. The newest stops first, and the leader last.
 //! 2. A registry that is cut off, or whose store is older than the chain, only reports that.
-//! 3. What crashed is started again with its data, after a growing back-off. So is what stays hung.
-//! 4. A failed validator is swapped for a learner that has caught up, in one record. While one is failed, the
-//!    number of validators is never raised.
-//! 5. Validators are changed one at a time. No change may leave fewer living members than the quorum of the
-//!    new set, and the old set must be able to finalise the change, by recent reports.
-//! 6. A signed change that the validators do not carry out is replaced when another one is due: what waits for its
-//!    time, or for a validator that came back, must not keep a failed one's seat from another node.
-//! 7. An existing node, caught up or on its way, is used before another is spawned: one replacement for one
-//!    failure. Of several, the one in the best zone is used ([`crate::kernel::planner::placement`]).
-//! 8. Fewer validators: followers before the leader, those in the fullest zone first, then newest first.
-//! 9. While a lost quorum is being recovered, replacements are prepared as usual; the recovery decides who
-//!    votes.
-//! 10. Nodes without the right to be validators are no candidates, whatever else they are ([`crate::types::rights`]).
-//! 11. Nodes that nobody needs are removed after a grace period, if a registry made them. While a validator is started
-//!     again, one is kept: that validator may have to be replaced yet.
-//! 12. A node that leaves by the operator's decision, or that nobody needs, runs on while others fetch the older blocks
-//!     that too few hold. The history feature names these nodes.
-//! 13. A validator that is alive is replaced last: after those that are gone ([`crate::kernel::planner::lost_votes`]).
+//! 3. A node that crashes or stays hung is restarted with its data, after a growing back-off.
+//! 4. A failed validator is swapped for a learner that has caught up, in one record. While a
+//!    validator is failed, the number of validators is never raised.
+//! 5. Validators are changed one at a time. No change may leave fewer living members than the
+//!    quorum of the new set, and recent reports must show that the old set can finalise the change.
+//! 6. A signed change that the validators do not carry out is replaced when another one is due.
+//!    Otherwise a change that waits for its delay, or that removes a validator which has returned,
+//!    would block the replacement of a failed validator.
+//! 7. An existing candidate, caught up or not, is used before another is spawned, so that one
+//!    failure causes one replacement. Of several, the one in the best zone is used ([`placement`]).
+//! 8. When the set shrinks, the leader is removed last. Validators in the fullest zone go first,
+//!    and among those the newest.
+//! 9. While a lost quorum is being recovered, replacements are prepared as usual, but the recovery
+//!    decides who votes.
+//! 10. A node without the right to be a validator is never a candidate ([`crate::types::rights`]).
+//! 11. A node that is not needed is removed after a grace period, if a registry created it. One is
+//!     kept for each validator that is being restarted, which may yet have to be replaced.
+//! 12. A node that leaves by the operator's decision, or is not needed, keeps running while others
+//!     fetch the older blocks that too few nodes hold. The history feature names these nodes.
+//! 13. A validator that is alive is replaced after those that are gone ([`lost_votes`]).
 //! 14. During a planned restart, validators are changed only for failures.
-//! 15. A proposal that lost its block to a change of the validators is signed again after it.
-//! 16. Before enough validators have called this process, only nodes whose data is here are started, and none is
-//!     created or removed: to a registry on a copy of the store, the nodes of the living one seem to be gone.
+//! 15. A proposal that a change of the validators has displaced is signed again afterwards.
+//! 16. Until enough validators have called this process, only nodes whose data is here are started,
+//!     and none is created or removed. To a registry that runs on a copy of the store, the nodes of
+//!     the active registry seem to be gone.
 //! 17. The same holds for a restored or adopted store until it has taken over.
 //! 18. No node is added while the runtime cannot start one.
 //! 19. An owned seat passes only to a spare of its owner (`planner/owners.rs`).
-//! 20. Only healing makes the quorum depend more on a cordoned zone (`planner/cordon.rs`).
+//! 20. Only healing may make the quorum depend more on a cordoned zone (`planner/cordon.rs`).
 
 pub(crate) mod cordon;
 pub mod desired;
@@ -44,7 +52,7 @@ pub(crate) mod vacancies;
 
 use std::cmp::Reverse;
 
-use axolotl_common::{Member, NodeId};
+use axolotl_common::{Member, NodeId, sim_assert};
 
 use self::{
     desired::{Desired, DesiredState},
@@ -64,10 +72,10 @@ use crate::{
     },
 };
 
-/// Interval at which an inhibitor without a timer is checked again.
-const BRAKE_INTERVAL: Now = Now::from_secs(1);
+/// Interval at which a transient inhibitor without a timer is checked again.
+const INHIBITOR_RECHECK_INTERVAL: Now = Now::from_secs(1);
 
-/// Desired and observed state at one time.
+/// Everything that the planner's rules read while they make one plan.
 #[derive(Clone, Copy)]
 pub(crate) struct View<'a> {
     pub(crate) desired: &'a Desired,
@@ -77,159 +85,199 @@ pub(crate) struct View<'a> {
     pub(crate) now: Now,
 }
 
-/// A restart that a feature has ordered.
+/// A restart that a feature has ordered, such as for an upgrade.
 #[derive(Clone, Copy)]
 pub(crate) struct PlannedRestart<'a> {
     pub(crate) instance: &'a NodeId,
-    /// Whether the instance has failed since. It is not started again, as it would fail in the same way.
+    /// Whether the instance has failed since the restart. The planner then does not start it again,
+    /// because it would fail in the same way.
     pub(crate) has_failed: bool,
 }
 
 impl View<'_> {
-    /// Whether a planned restart is under way. A change of the validators beside it could cost the quorum.
+    /// Returns whether a planned restart is under way. Changing the validators at the same time
+    /// could cost the quorum.
     pub(crate) fn is_restarting(self) -> bool {
         self.restart.is_some() && !mutant!(UpgradeBesideChange)
     }
 
-    /// Returns whether an operation is permitted. If not, schedules the next plan for when it may be.
+    /// Returns whether an operation is permitted. If an inhibitor that ends by itself refuses the
+    /// operation, schedules another plan for the time at which it may have ended.
     pub(crate) fn may(self, operation: Operation, plan: &mut Plan) -> bool {
         let Some(inhibitor) = self.permits.refusal(operation) else {
             return true;
         };
-        if inhibitor.is_passing() || inhibitor.until().is_some() {
-            plan.look_at(inhibitor.until().unwrap_or(self.now + BRAKE_INTERVAL));
+
+        if let Some(expires_at) = inhibitor.until() {
+            plan.look_at(expires_at);
+        } else if inhibitor.is_passing() {
+            plan.look_at(self.now + INHIBITOR_RECHECK_INTERVAL);
         }
-        if matches!(inhibitor, Inhibitor::SpawnPause { .. })
-            && !plan.waiting.contains(&Waiting::SpawnPause)
-        {
+
+        let is_spawn_pause = matches!(inhibitor, Inhibitor::SpawnPause { .. });
+        if is_spawn_pause && !plan.waiting.contains(&Waiting::SpawnPause) {
             plan.waiting.push(Waiting::SpawnPause);
         }
         false
     }
 }
 
-/// Starts the nodes of a genesis.
-pub(crate) fn form(view: View<'_>, forming: &GenesisFormation, plan: &mut Plan) {
-    if view.observed.runs_nodes && view.now < forming.not_before {
-        plan.look_at(forming.not_before);
-    } else if view.observed.runs_nodes {
-        start_down(view, plan);
-        for _ in forming.on_their_way..forming.missing {
-            let why = Need::Genesis;
-            plan.actions.push(Action::Spawn { why });
-        }
+/// Starts the nodes that the genesis still needs.
+pub(crate) fn form(view: View<'_>, formation: &GenesisFormation, plan: &mut Plan) {
+    if !view.observed.runs_nodes {
+        return;
+    }
+    if view.now < formation.not_before {
+        plan.look_at(formation.not_before);
+        return;
+    }
+
+    start_down(view, plan);
+
+    let nodes_to_spawn = formation.missing.saturating_sub(formation.on_their_way);
+    for _ in 0..nodes_to_spawn {
+        plan.actions.push(Action::Spawn { why: Need::Genesis });
     }
 }
 
-/// Restarts what is down or hung, stops what has left, and changes the validators.
+/// Restarts nodes that are down or hung, stops those that have left, and changes the validators.
 pub(crate) fn heal(view: View<'_>, plan: &mut Plan) {
+    sim_assert!(
+        !view.desired.shutdown && view.permits.fence().is_none(),
+        "the registry is neither shut down nor fenced"
+    );
+
     for inhibitor in view.permits.inhibitors() {
         if let Inhibitor::Contact { have, needed } = *inhibitor {
             plan.waiting.push(Waiting::Contact { have, needed });
         }
     }
+
     start_down(view, plan);
-    restart_hung(view, plan);
-    plan.actions
-        .extend(view.observed.dismissed.iter().cloned().map(Action::Dismiss));
-    for node in view.observed.serving.iter().cloned() {
-        plan.waiting.push(Waiting::History { node });
+    stop_hung_instances(view, plan);
+
+    for node in &view.observed.dismissed {
+        plan.actions.push(Action::Dismiss(node.clone()));
+    }
+    for node in &view.observed.serving {
+        plan.waiting.push(Waiting::History { node: node.clone() });
         plan.look_at(view.now + NEWS_GRACE);
     }
-    membership(view, plan);
+
+    reconcile_validators(view, plan);
 }
 
+/// Stops every running instance: the newest first, and the leader last (rule 1).
 pub(crate) fn shut_down(observed: &Observed, plan: &mut Plan) {
-    let mut running: Vec<&ObservedInstance> = observed
+    let mut running_instances: Vec<&ObservedInstance> = observed
         .places
         .iter()
-        .filter(|place| place.running)
+        .filter(|instance| instance.running)
         .collect();
-    running.sort_by_key(|place| (place.leads, Reverse(place.number)));
-    let stops = running
-        .iter()
-        .map(|place| Action::Stop(place.label.clone()));
-    plan.actions.extend(stops);
+    running_instances.sort_by_key(|instance| (instance.leads, Reverse(instance.number)));
+
+    for instance in running_instances {
+        plan.actions.push(Action::Stop(instance.label.clone()));
+    }
 }
 
-/// Starts instances that should run and do not, as soon as their back-off is over.
+/// Starts the instances that should run and do not, each as soon as its back-off is over.
 pub(crate) fn start_down(view: View<'_>, plan: &mut Plan) {
-    let View { observed, now, .. } = view;
-    let start = |place: &ObservedInstance| {
-        if place.has_data {
-            Operation::Restart
-        } else {
-            Operation::Create
-        }
-    };
-    let mut down: Vec<&ObservedInstance> = observed
+    let mut instances_to_start: Vec<&ObservedInstance> = view
+        .observed
         .places
         .iter()
-        .filter(|place| is_down(view.desired, place) && place.useless.is_none())
-        .filter(|place| view.permits.allows(start(place)))
-        .filter(|place| observed.forming.is_some() || !replaced(place))
-        .filter(|place| {
-            !view
-                .restart
-                .is_some_and(|one| one.has_failed && *one.instance == place.label)
-        })
+        .filter(|instance| should_start(view, instance))
         .collect();
-    down.sort_by_key(|place| place.number);
-    for place in down {
-        let label = place.label.clone();
-        match place.not_before.filter(|at| *at > now) {
-            Some(at) => {
-                plan.look_at(at);
+    instances_to_start.sort_by_key(|instance| instance.number);
+
+    for instance in instances_to_start {
+        let label = instance.label.clone();
+        match instance.not_before {
+            Some(backoff_until) if view.now < backoff_until => {
+                plan.look_at(backoff_until);
                 plan.waiting.push(Waiting::BackOff { node: label });
             }
-            None => plan.actions.push(Action::Start(label)),
+            _ => plan.actions.push(Action::Start(label)),
         }
     }
 }
 
-/// Restarts hung nodes that neither a replacement nor a recovery has made redundant.
-fn restart_hung(view: View<'_>, plan: &mut Plan) {
-    let places = view.observed.places.iter();
-    for place in places.filter(|place| {
-        place.running
-            && place.useless.is_none()
-            && view.desired.of(&place.label) == DesiredState::Run
-    }) {
-        match place
-            .hung_since
-            .map(|since| since + 2 * view.observed.rules.timings.unhealthy_after)
-        {
-            Some(due) if view.now < due => plan.look_at(due),
-            Some(_) => plan.actions.push(Action::Stop(place.label.clone())),
-            None => {}
+/// Returns whether an instance is to be started once its back-off is over.
+fn should_start(view: View<'_>, instance: &ObservedInstance) -> bool {
+    if !is_down(view.desired, instance) || instance.useless.is_some() {
+        return false;
+    }
+
+    let operation = if instance.has_data {
+        Operation::Restart
+    } else {
+        Operation::Create
+    };
+    // Before the genesis no node has a seat, so the lack of one is no reason to give a node up.
+    let is_abandoned = view.observed.forming.is_none() && is_given_up(instance);
+    let has_failed_planned_restart = view
+        .restart
+        .is_some_and(|restart| restart.has_failed && *restart.instance == instance.label);
+
+    view.permits.allows(operation) && !is_abandoned && !has_failed_planned_restart
+}
+
+/// Stops the instances that have been hung for too long, so that a later plan starts them again.
+/// Skips those that are to be removed anyway.
+fn stop_hung_instances(view: View<'_>, plan: &mut Plan) {
+    for instance in &view.observed.places {
+        let should_keep_running = instance.running
+            && instance.useless.is_none()
+            && view.desired.of(&instance.label) == DesiredState::Run;
+        if !should_keep_running {
+            continue;
+        }
+        let Some(hung_since) = instance.hung_since else {
+            continue;
+        };
+
+        let stop_at = hung_since + 2 * view.observed.rules.timings.unhealthy_after;
+        if view.now < stop_at {
+            plan.look_at(stop_at);
+        } else {
+            plan.actions.push(Action::Stop(instance.label.clone()));
         }
     }
 }
 
-/// Whether an instance should run and does not.
-fn is_down(desired: &Desired, place: &ObservedInstance) -> bool {
-    desired.of(&place.label) == DesiredState::Run && !place.absent && !place.running
+/// Returns whether an instance should run and does not.
+fn is_down(desired: &Desired, instance: &ObservedInstance) -> bool {
+    desired.of(&instance.label) == DesiredState::Run && !instance.absent && !instance.running
 }
 
-/// Whether this node is in a crash loop, and another one has taken its seat. If a registry made the node, it
-/// is removed in the end.
-fn replaced(place: &ObservedInstance) -> bool {
-    place.origin == InstanceOrigin::Given && place.loops && !place.member
+/// Returns whether an instance that another tool created is in a crash loop and has no seat. The
+/// registry must not remove such an instance as it would one of its own, so it leaves it down.
+fn is_given_up(instance: &ObservedInstance) -> bool {
+    instance.origin == InstanceOrigin::Given && instance.loops && !instance.member
 }
 
-/// Returns the seats to be given to other nodes: failed ones first, those that are gone before those that may still
-/// vote, in the order in which they failed.
+/// Returns the seats that are to be given to other nodes, the most urgent first: failed validators
+/// before leaving ones, those that are gone before those that still vote, then by time of failure.
 pub(crate) fn victims(observed: &Observed) -> Vec<&Seat> {
-    let seats = observed.seats.iter();
-    let mut victims: Vec<&Seat> = seats.filter(|seat| is_victim(seat)).collect();
-    victims.sort_by_key(|seat| match seat.condition {
-        ValidatorCondition::Failed { since, votes, .. } => (false, votes, since, seat.number),
-        _ => (true, false, Now::ZERO, seat.number),
+    let mut outgoing: Vec<&Seat> = observed
+        .seats
+        .iter()
+        .filter(|seat| is_victim(seat))
+        .collect();
+
+    outgoing.sort_by_key(|seat| {
+        let is_leaving = !failed(seat);
+        let (votes_despite_failure, failed_since) = match seat.condition {
+            ValidatorCondition::Failed { votes, since, .. } => (votes, since),
+            _ => (false, Now::ZERO),
+        };
+        (is_leaving, votes_despite_failure, failed_since, seat.number)
     });
-    victims
+    outgoing
 }
 
-/// Whether the seat is to be given to another node.
+/// Returns whether a seat is to be given to another node.
 pub(crate) fn is_victim(seat: &Seat) -> bool {
     matches!(
         seat.condition,
@@ -237,23 +285,99 @@ pub(crate) fn is_victim(seat: &Seat) -> bool {
     )
 }
 
-/// Returns how many validators have their seat and are being started again.
-fn restarting(desired: &Desired, observed: &Observed) -> usize {
-    let is_restarted = |seat: &&Seat| {
-        let runs_it = |place: &&ObservedInstance| seat.instance.as_ref() == Some(&place.label);
-        let place = observed.places.iter().find(runs_it);
-        !is_victim(seat) && place.is_some_and(|place| is_down(desired, place))
-    };
-    observed.seats.iter().filter(is_restarted).count()
+/// Returns whether the validator in a seat has failed.
+pub(crate) fn failed(seat: &Seat) -> bool {
+    matches!(seat.condition, ValidatorCondition::Failed { .. })
 }
 
-fn membership(view: View<'_>, plan: &mut Plan) {
+/// Returns how many validators keep their seat while their instance is being started again.
+fn count_restarting_validators(desired: &Desired, observed: &Observed) -> usize {
+    let has_instance_down = |seat: &Seat| {
+        observed
+            .places
+            .iter()
+            .find(|instance| seat.instance.as_ref() == Some(&instance.label))
+            .is_some_and(|instance| is_down(desired, instance))
+    };
+    observed
+        .seats
+        .iter()
+        .filter(|seat| !is_victim(seat) && has_instance_down(seat))
+        .count()
+}
+
+/// Prepares the replacements that the validator set needs, and plans at most one change of the set.
+fn reconcile_validators(view: View<'_>, plan: &mut Plan) {
     let View {
         desired,
         observed,
         now,
         ..
     } = view;
+    let outgoing = victims(observed);
+    let has_failed_validator = outgoing.iter().any(|seat| failed(seat));
+
+    report_seats(observed, &outgoing, plan);
+
+    // A validator may only seem to have failed because the registry is cut off. Ask all validators
+    // for a heartbeat, since one answer rules that out.
+    if outgoing.iter().any(|seat| !is_confirmed(observed, seat)) {
+        plan.actions.push(Action::Probe);
+    }
+
+    if are_all_validators_stopped(desired, observed) {
+        plan.waiting.push(Waiting::AllStopped);
+        return;
+    }
+
+    // A recovery inhibits changes of the set, but still needs replacements (rule 9).
+    let may_change_validators = view.may(Operation::ChangeValidators, plan);
+    if !may_change_validators && observed.recovering.is_none() {
+        return;
+    }
+
+    let mut newcomers_needed = vacancies::newcomers(desired, observed, outgoing.len());
+    if has_failed_validator {
+        // The number of validators is never raised while one of them is failed (rule 4).
+        newcomers_needed = newcomers_needed.min(outgoing.len());
+    }
+    newcomers_needed = newcomers_needed.max(vacancies::of_locked_record(observed));
+
+    // On a chain with owners, the owners provide the replacements (rule 19).
+    match &observed.owners {
+        Some(node_owners) => owners::report(observed, node_owners, &outgoing, plan),
+        None => spawn_missing_candidates(view, &outgoing, newcomers_needed, plan),
+    }
+
+    if let Some(recovery) = &observed.recovering {
+        plan.waiting.push(Waiting::Recovery(recovery.clone()));
+        return;
+    }
+
+    if let Some(pending) = &observed.pending {
+        let epoch = pending.epoch;
+        plan.waiting.push(Waiting::Record { epoch });
+    }
+
+    // A signed change gets time to be finalised before another replaces it (rules 5 and 6). During
+    // a planned restart, only a failure justifies a change (rule 14).
+    if let Some(pending) = &observed.pending
+        && now < pending.replaceable_at
+    {
+        plan.look_at(pending.replaceable_at);
+    } else if !view.is_restarting() || has_failed_validator {
+        plan_set_change(view, &outgoing, plan);
+    }
+
+    // A change may be waiting for validators without a recent report. Plan again soon, because each
+    // of them will either report or be declared failed.
+    if observed.voting_lately() < observed.voting() {
+        plan.look_at(now + NEWS_GRACE);
+    }
+}
+
+/// Reports the validators that are waited for or outgoing, and the nodes that await approval.
+fn report_seats(observed: &Observed, outgoing: &[&Seat], plan: &mut Plan) {
     for seat in &observed.seats {
         if let ValidatorCondition::Waiting { why, until } = &seat.condition {
             plan.waiting.push(Waiting::Validator {
@@ -266,11 +390,12 @@ fn membership(view: View<'_>, plan: &mut Plan) {
         }
     }
     plan.waiting.extend(observed.silent.clone());
-    let unapproved = observed.unapproved.iter().cloned();
-    plan.waiting
-        .extend(unapproved.map(|node| Waiting::Approval { node }));
-    let victims = victims(observed);
-    for seat in &victims {
+
+    for node in &observed.unapproved {
+        plan.waiting.push(Waiting::Approval { node: node.clone() });
+    }
+
+    for seat in outgoing {
         let node = seat.member.node_id.clone();
         plan.waiting.push(match &seat.condition {
             ValidatorCondition::Failed { why, .. } => Waiting::Replacement {
@@ -280,50 +405,10 @@ fn membership(view: View<'_>, plan: &mut Plan) {
             _ => Waiting::Departure { node },
         });
     }
-    if victims.iter().any(|seat| !is_confirmed(observed, seat)) {
-        plan.actions.push(Action::Probe);
-    }
-    if all_stopped(view) {
-        plan.waiting.push(Waiting::AllStopped);
-        return;
-    }
-    let may_change = view.may(Operation::ChangeValidators, plan);
-    if !may_change && observed.recovering.is_none() {
-        return;
-    }
-    let needed = vacancies::newcomers(desired, observed, victims.len());
-    let needed = if victims.iter().any(|seat| failed(seat)) {
-        // The number is never raised while a validator is failed.
-        needed.min(victims.len())
-    } else {
-        needed
-    };
-    let needed = needed.max(vacancies::of_locked_record(observed));
-    match &observed.owners {
-        Some(owned) => owners::report(observed, owned, &victims, plan),
-        None => spawn_missing(view, &victims, needed, plan),
-    }
-    if let Some(recovering) = &observed.recovering {
-        plan.waiting.push(Waiting::Recovery(recovering.clone()));
-        return;
-    }
-    let pending = observed.pending.as_ref();
-    if let Some(pending) = pending {
-        let epoch = pending.epoch;
-        plan.waiting.push(Waiting::Record { epoch });
-    }
-    match pending.filter(|pending| pending.replaceable_at > now) {
-        Some(pending) => plan.look_at(pending.replaceable_at),
-        None if view.is_restarting() && !victims.iter().any(|seat| failed(seat)) => {}
-        None => change(view, &victims, plan),
-    }
-    // A change may wait for reports of these validators: they report again, or have failed.
-    if observed.voting_lately() < observed.voting() {
-        plan.look_at(now + NEWS_GRACE);
-    }
 }
 
-/// Whether the failure of a validator is no sign of the registry's own isolation.
+/// Returns whether the condition of a seat can be relied on. A failure cannot, as long as the
+/// registry's own isolation may explain it.
 fn is_confirmed(observed: &Observed, seat: &Seat) -> bool {
     match seat.condition {
         ValidatorCondition::Failed { since, .. } => observed.is_confirmed(since),
@@ -331,34 +416,34 @@ fn is_confirmed(observed: &Observed, seat: &Seat) -> bool {
     }
 }
 
-pub(crate) fn failed(seat: &Seat) -> bool {
-    matches!(seat.condition, ValidatorCondition::Failed { .. })
+/// Returns whether every validator is down and none is to be started again, as when an operator
+/// has shut the cluster down node by node.
+fn are_all_validators_stopped(desired: &Desired, observed: &Observed) -> bool {
+    let are_all_down = observed
+        .seats
+        .iter()
+        .all(|seat| seat.running == Some(false) && failed(seat));
+    let will_all_stay_down = observed
+        .places
+        .iter()
+        .filter(|instance| instance.member)
+        .all(|instance| desired.of(&instance.label) != DesiredState::Run || instance.absent);
+
+    !observed.seats.is_empty() && are_all_down && will_all_stay_down
 }
 
-/// Whether the operator is shutting the cluster down node by node.
-fn all_stopped(
-    View {
-        desired, observed, ..
-    }: View<'_>,
-) -> bool {
-    let of_seat = |seat: &Seat| seat.running == Some(false) && failed(seat);
-    let stopped =
-        |place: &ObservedInstance| desired.of(&place.label) != DesiredState::Run || place.absent;
-    let seats_down = observed.seats.iter().all(of_seat);
-    let mut members = observed.places.iter().filter(|place| place.member);
-    seats_down && !observed.seats.is_empty() && members.all(stopped)
-}
-
-/// Adds nodes when the existing ones do not suffice.
-fn spawn_missing(view: View<'_>, victims: &[&Seat], needed: usize, plan: &mut Plan) {
+/// Adds nodes if there are fewer candidates than `newcomers_needed` (rule 7).
+fn spawn_missing_candidates(
+    view: View<'_>,
+    outgoing: &[&Seat],
+    newcomers_needed: usize,
+    plan: &mut Plan,
+) {
     let View {
         desired, observed, ..
     } = view;
-    let there = match mutant!(ReplacementRepeated) {
-        true => 0,
-        false => observed.candidates.len(),
-    };
-    for candidate in observed.candidates.iter().take(needed) {
+
+    for candidate in observed.candidates.iter().take(newcomers_needed) {
         if let CandidateStage::Coming(why) = &candidate.stage {
             plan.waiting.push(Waiting::Candidate {
                 node: candidate.label.clone(),
@@ -366,10 +451,17 @@ fn spawn_missing(view: View<'_>, victims: &[&Seat], needed: usize, plan: &mut Pl
             });
         }
     }
-    if needed <= there {
+
+    let existing_candidates = if mutant!(ReplacementRepeated) {
+        0
+    } else {
+        observed.candidates.len()
+    };
+    if newcomers_needed <= existing_candidates {
         return;
     }
-    let missing = needed - there;
+    let missing = newcomers_needed - existing_candidates;
+
     if !observed.runs_nodes {
         plan.waiting.push(Waiting::Others { missing });
         return;
@@ -377,10 +469,14 @@ fn spawn_missing(view: View<'_>, victims: &[&Seat], needed: usize, plan: &mut Pl
     if !view.may(Operation::AddValidator, plan) {
         return;
     }
-    let moves = cordon::moves(observed);
-    let room = match mutant!(RoomIgnored) {
-        true => missing,
-        false => observed.room(!victims.is_empty() || moves > 0),
+
+    // `MAX_NODES` may allow fewer nodes than are missing.
+    let seats_to_move = cordon::moves(observed);
+    let is_replacement = !outgoing.is_empty() || seats_to_move > 0;
+    let room = if mutant!(RoomIgnored) {
+        missing
+    } else {
+        observed.room(is_replacement)
     };
     if room < missing {
         plan.waiting.push(Waiting::Room {
@@ -389,98 +485,140 @@ fn spawn_missing(view: View<'_>, victims: &[&Seat], needed: usize, plan: &mut Pl
             most: observed.rules.max_nodes,
         });
     }
-    for place in 0..missing.min(room) {
-        // The first candidates are for the first victims.
-        let why = match victims.get(there + place) {
-            Some(seat) => {
-                let node = seat.member.node_id.clone();
-                match &seat.condition {
-                    ValidatorCondition::Failed { .. } if !is_confirmed(observed, seat) => {
-                        plan.waiting.push(Waiting::Confirmation { node });
-                        continue;
-                    }
-                    ValidatorCondition::Failed { why, .. } => Need::Failed {
-                        node,
-                        why: why.clone(),
-                    },
-                    _ => Need::Leaving { node },
-                }
+
+    // The existing candidates fill the most urgent vacancies, and each new node is for the next
+    // one. The outgoing seats come first, in their order.
+    let nodes_to_spawn = missing.min(room);
+    for vacancy in existing_candidates..existing_candidates + nodes_to_spawn {
+        let why = if let Some(seat) = outgoing.get(vacancy) {
+            let node = seat.member.node_id.clone();
+            if !is_confirmed(observed, seat) {
+                plan.waiting.push(Waiting::Confirmation { node });
+                continue;
             }
-            None if there + place < vacancies::of_locked_record(observed) => Need::LockedRecord,
-            None if there + place < victims.len() + moves => Need::Maintenance,
-            None => Need::More {
+            match &seat.condition {
+                ValidatorCondition::Failed { why, .. } => Need::Failed {
+                    node,
+                    why: why.clone(),
+                },
+                _ => Need::Leaving { node },
+            }
+        } else if vacancy < vacancies::of_locked_record(observed) {
+            Need::LockedRecord
+        } else if vacancy < outgoing.len() + seats_to_move {
+            Need::Maintenance
+        } else {
+            Need::More {
                 have: observed.seats.len(),
                 wanted: desired.validators,
-            },
+            }
         };
         plan.actions.push(Action::Spawn { why });
     }
 }
 
-/// Plans the one change of the validators that is due, if it is allowed.
-fn change(
-    View {
-        desired, observed, ..
-    }: View<'_>,
-    victims: &[&Seat],
-    plan: &mut Plan,
-) {
-    let (have, wanted) = (observed.seats.len(), desired.validators);
-    let ready = observed
-        .candidates
-        .iter()
-        .find_map(|candidate| ready_member(candidate).map(|member| (candidate, member)));
-    let members = || observed.seats.iter().map(|seat| &seat.member);
-    let without = |leaver: &Seat| -> Vec<Member> {
-        let stays = |member: &&Member| member.public_key != leaver.member.public_key;
-        members().filter(stays).cloned().collect()
-    };
-    if let Some(owned) = &observed.owners {
-        owners::change(observed, owned, victims, plan);
-    } else if let Some(victim) = victims.first() {
-        let node = victim.member.node_id.clone();
-        // No other node is available: a set may shrink to the lower bound for a node that leaves.
-        let alone = !observed.runs_nodes && observed.candidates.is_empty();
-        let may_shrink =
-            have > wanted || (alone && !failed(victim) && have > observed.rules.min_nodes);
-        if may_shrink {
-            propose(observed, without(victim), SeatChange::Leaves { node }, plan);
-        } else if let Some((candidate, newcomer)) = ready {
-            let by = candidate.label.clone();
-            let why = SeatChange::Replaced { node, by };
-            propose(observed, swapped(observed, victim, newcomer), why, plan);
-        }
+/// Plans the most urgent change of the validator set, if the quorum allows it.
+fn plan_set_change(view: View<'_>, outgoing: &[&Seat], plan: &mut Plan) {
+    let observed = view.observed;
+    sim_assert!(
+        observed.recovering.is_none(),
+        "no recovery is deciding about the validators"
+    );
+
+    let have = observed.seats.len();
+    let wanted = view.desired.validators;
+    if let Some(node_owners) = &observed.owners {
+        owners::change(observed, node_owners, outgoing, plan);
+    } else if let Some(seat) = outgoing.first() {
+        replace_or_remove_validator(observed, seat, wanted, plan);
         if have < wanted {
             plan.waiting.push(Waiting::Raise { have, wanted });
         }
     } else if have < wanted {
-        if let Some((candidate, newcomer)) = ready {
-            let raised = members().cloned().chain([newcomer.clone()]).collect();
-            let node = candidate.label.clone();
-            let why = SeatChange::Added { node };
-            propose(observed, raised, why, plan);
-        }
+        add_validator(observed, plan);
     } else if have > wanted {
-        let occupancy = Occupancy::of(&observed.seats, observed.quorum, wanted);
-        let last = |seat: &&Seat| {
-            let neighbours = occupancy.staying(seat.zone.as_ref());
-            (!seat.leads, neighbours, seat.number)
-        };
-        if let Some(leaver) = observed.seats.iter().max_by_key(last) {
-            let node = leaver.member.node_id.clone();
-            let why = SeatChange::Surplus { node, have, wanted };
-            propose(observed, without(leaver), why, plan);
-        }
+        remove_surplus_validator(observed, wanted, plan);
     }
 
-    if let Some(why) = observed.follow_up.clone()
+    // The follow-up of a proposal waits until no change of the validators is planned (rule 15).
+    if let Some(follow_up) = &observed.follow_up
         && !plan.proposes()
     {
-        propose(observed, members().cloned().collect(), why, plan);
+        propose(observed, current_members(observed), follow_up.clone(), plan);
     }
 }
 
-/// Returns the validators with a newcomer in one seat.
+/// Removes an outgoing validator if the set may shrink, and otherwise swaps it for a ready
+/// candidate, if there is one. `wanted` is the desired number of validators.
+fn replace_or_remove_validator(observed: &Observed, leaver: &Seat, wanted: usize, plan: &mut Plan) {
+    let node = leaver.member.node_id.clone();
+    let have = observed.seats.len();
+
+    // Without any prospect of a replacement, a validator that the operator removes could never
+    // leave. In that case the set may shrink below the desired size, down to `MIN_NODES`.
+    let has_no_replacement = !observed.runs_nodes && observed.candidates.is_empty();
+    let may_leave_unreplaced =
+        has_no_replacement && !failed(leaver) && have > observed.rules.min_nodes;
+
+    if have > wanted || may_leave_unreplaced {
+        let members = members_without(observed, leaver);
+        propose(observed, members, SeatChange::Leaves { node }, plan);
+    } else if let Some((candidate, newcomer)) = first_ready_candidate(observed) {
+        let members = swapped(observed, leaver, newcomer);
+        let by = candidate.label.clone();
+        propose(observed, members, SeatChange::Replaced { node, by }, plan);
+    }
+}
+
+/// Gives a new seat to the first ready candidate, if there is one.
+fn add_validator(observed: &Observed, plan: &mut Plan) {
+    let Some((candidate, newcomer)) = first_ready_candidate(observed) else {
+        return;
+    };
+
+    let mut members = current_members(observed);
+    members.push(newcomer.clone());
+    let node = candidate.label.clone();
+    propose(observed, members, SeatChange::Added { node }, plan);
+}
+
+/// Removes one validator from a set that has more than `wanted` (rule 8).
+fn remove_surplus_validator(observed: &Observed, wanted: usize, plan: &mut Plan) {
+    let occupancy = Occupancy::of(&observed.seats, observed.quorum, wanted);
+    let leaver = observed.seats.iter().max_by_key(|seat| {
+        let validators_in_zone = occupancy.staying(seat.zone.as_ref());
+        (!seat.leads, validators_in_zone, seat.number)
+    });
+    let Some(leaver) = leaver else {
+        return;
+    };
+
+    let why = SeatChange::Surplus {
+        node: leaver.member.node_id.clone(),
+        have: observed.seats.len(),
+        wanted,
+    };
+    propose(observed, members_without(observed, leaver), why, plan);
+}
+
+fn current_members(observed: &Observed) -> Vec<Member> {
+    observed
+        .seats
+        .iter()
+        .map(|seat| seat.member.clone())
+        .collect()
+}
+
+fn members_without(observed: &Observed, leaver: &Seat) -> Vec<Member> {
+    observed
+        .seats
+        .iter()
+        .filter(|seat| seat.member.public_key != leaver.member.public_key)
+        .map(|seat| seat.member.clone())
+        .collect()
+}
+
+/// Returns the validators with `newcomer` in the seat of `leaver`.
 pub(crate) fn swapped(observed: &Observed, leaver: &Seat, newcomer: &Member) -> Vec<Member> {
     let members = observed.seats.iter().map(|seat| {
         if seat.member.public_key == leaver.member.public_key {
@@ -492,6 +630,15 @@ pub(crate) fn swapped(observed: &Observed, leaver: &Seat, newcomer: &Member) -> 
     members.collect()
 }
 
+/// Returns the best candidate that can take a seat now, and the member that it would become.
+fn first_ready_candidate(observed: &Observed) -> Option<(&Candidate, &Member)> {
+    observed
+        .candidates
+        .iter()
+        .find_map(|candidate| Some((candidate, ready_member(candidate)?)))
+}
+
+/// Returns the member that a candidate would become, if it can take a seat now.
 pub(crate) fn ready_member(candidate: &Candidate) -> Option<&Member> {
     match candidate.stage {
         CandidateStage::Ready => candidate.member.as_ref(),
@@ -499,161 +646,242 @@ pub(crate) fn ready_member(candidate: &Candidate) -> Option<&Member> {
     }
 }
 
-/// Proposes a set, or reports with the numbers why it is not allowed.
+/// Proposes `members` as the next validator set, or reports which quorum is lacking. Does nothing
+/// if the pending record already names these members.
 pub(crate) fn propose(observed: &Observed, members: Vec<Member>, why: SeatChange, plan: &mut Plan) {
-    let pending = observed.pending.as_ref();
-    if pending.is_some_and(|pending| pending.members == members) {
+    let is_already_signed = observed
+        .pending
+        .as_ref()
+        .is_some_and(|pending| pending.members == members);
+    if is_already_signed {
         return;
     }
-    match lack(observed, &members) {
+
+    match find_quorum_lack(observed, &members) {
         None => plan.actions.push(Action::Propose { members, why }),
         Some(lack) => plan.waiting.push(Waiting::Quorum { change: why, lack }),
     }
 }
 
-/// Returns why a set must not replace the present one.
-fn lack(observed: &Observed, members: &[Member]) -> Option<QuorumLack> {
+/// Returns why `members` must not replace the current set, if there is a reason (rules 5 and 20).
+fn find_quorum_lack(observed: &Observed, members: &[Member]) -> Option<QuorumLack> {
     if mutant!(QuorumIgnored) {
         return None;
     }
-    let seat_of = |member: &Member| {
-        let seats = &mut observed.seats.iter();
-        seats.find(|seat| seat.member.public_key == member.public_key)
+
+    // The new set needs a quorum. A member without a current seat is a newcomer, which has caught
+    // up and sends heartbeats, so it is expected to vote.
+    let will_vote = |member: &Member| {
+        observed
+            .seats
+            .iter()
+            .find(|seat| seat.member.public_key == member.public_key)
+            .is_none_or(|seat| seat.condition.votes())
     };
-    // A newcomer has caught up and reports: it is expected to vote.
-    let lives = |member: &&Member| seat_of(member).is_none_or(|seat| seat.condition.votes());
-    let (n, living) = (members.len(), members.iter().filter(lives).count());
-    let quorum = observed.quorum.quorum(n);
-    if living < quorum {
-        return Some(QuorumLack::Next { living, n, quorum });
+    let living = members.iter().filter(|member| will_vote(member)).count();
+    let next_quorum = observed.quorum.quorum(members.len());
+    if living < next_quorum {
+        return Some(QuorumLack::Next {
+            living,
+            n: members.len(),
+            quorum: next_quorum,
+        });
     }
-    let (voting, quorum) = (observed.voting_lately(), observed.quorum_now());
-    let n = observed.seats.len();
-    (voting < quorum)
-        .then_some(QuorumLack::Present { voting, n, quorum })
-        .or_else(|| cordon::lack(observed, members))
+
+    // The current set must be able to finalise the block that carries the change.
+    let voting = observed.voting_lately();
+    let current_quorum = observed.quorum_now();
+    if voting < current_quorum {
+        return Some(QuorumLack::Present {
+            voting,
+            n: observed.seats.len(),
+            quorum: current_quorum,
+        });
+    }
+
+    cordon::lack(observed, members)
 }
 
-/// Checks whether the chain would stay alive without a validator and without a replacement for it, for the
-/// operator who removes the validator.
+/// Checks that the chain stays live if the operator removes the node `label`. A node without a seat
+/// may always leave.
 ///
 /// # Errors
-/// When the chain would not, with the arithmetic.
+/// If the current set has no quorum, or if no replacement can be had and the remaining validators
+/// would be too few.
 pub fn may_leave(observed: &Observed, label: &NodeId) -> Result<(), QuorumLack> {
-    let stays = |seat: &&Seat| seat.member.node_id != *label;
-    let rest: Vec<Member> = observed
+    let remaining: Vec<Member> = observed
         .seats
         .iter()
-        .filter(stays)
+        .filter(|seat| seat.member.node_id != *label)
         .map(|seat| seat.member.clone())
         .collect();
     let n = observed.seats.len();
-    if rest.len() == n {
+    let has_seat = remaining.len() < n;
+    if !has_seat {
         return Ok(());
     }
-    let (voting, quorum) = (observed.voting(), observed.quorum_now());
+
+    let voting = observed.voting();
+    let quorum = observed.quorum_now();
     if voting < quorum {
         return Err(QuorumLack::Voting { voting, n, quorum });
     }
-    if observed.runs_nodes || !observed.candidates.is_empty() {
+
+    let can_be_replaced = observed.runs_nodes || !observed.candidates.is_empty();
+    if can_be_replaced {
         return Ok(());
     }
-    let (left, min) = (rest.len(), observed.rules.min_nodes);
-    if left < min {
-        return Err(QuorumLack::Floor { left, min });
+
+    // Without a replacement the set shrinks, so the remaining validators must suffice.
+    if remaining.len() < observed.rules.min_nodes {
+        return Err(QuorumLack::Floor {
+            left: remaining.len(),
+            min: observed.rules.min_nodes,
+        });
     }
-    lack(observed, &rest).map_or(Ok(()), Err)
+    match find_quorum_lack(observed, &remaining) {
+        Some(lack) => Err(lack),
+        None => Ok(()),
+    }
 }
 
-/// Removes nodes that a registry made, and that have failed or left.
+/// Removes the instances that a registry created, and whose nodes have failed or left.
 pub(crate) fn remove_useless(view: View<'_>, plan: &mut Plan) {
-    let View {
-        desired, observed, ..
-    } = view;
-    let made = |place: &&ObservedInstance| {
-        place.origin == InstanceOrigin::Registry || mutant!(GivenRemoved)
-    };
-    let serves = |place: &&ObservedInstance| observed.serving.contains(&place.label);
-    let places = observed.places.iter().filter(made);
-    let reserved = observed.cordon.as_ref();
-    for place in places.filter(|place| !serves(place)) {
-        let why = match (desired.of(&place.label), place.useless) {
-            (DesiredState::Removed(why), _) => why,
-            _ if reserved.is_some_and(|hold| hold.instances.contains(&place.label)) => continue,
-            _ if !view.may(Operation::RemoveFailed, plan) => continue,
-            (_, Some(why)) => why,
-            (DesiredState::Stopped(stop), None) if !place.member && observed.pending.is_none() => {
-                Removal::Stopped(stop)
-            }
-            _ => continue,
-        };
-        let label = place.label.clone();
-        plan.actions.push(Action::Remove { label, why });
-    }
-}
+    sim_assert!(
+        view.permits.allows(Operation::Remove),
+        "removals are permitted"
+    );
 
-/// Removes candidates that nobody has needed for the grace period.
-pub(crate) fn remove_surplus(view: View<'_>, plan: &mut Plan) {
-    let View { observed, now, .. } = view;
-    if !view.may(Operation::RemoveSurplus, plan) {
-        return;
-    }
-    for candidate in &observed.candidates {
-        let Some((label, InstanceOrigin::Registry)) = &candidate.instance else {
+    for instance in &view.observed.places {
+        let is_ours_to_remove =
+            instance.origin == InstanceOrigin::Registry || mutant!(GivenRemoved);
+        let serves_history = view.observed.serving.contains(&instance.label);
+        if !is_ours_to_remove || serves_history {
             continue;
-        };
-        let Some(since) = candidate
-            .surplus_since
-            .filter(|_| !is_called(observed, plan, candidate))
-        else {
-            continue;
-        };
-        let due = since + SURPLUS_GRACE;
-        if due <= now {
-            let (label, why) = (label.clone(), Removal::Surplus);
+        }
+
+        if let Some(why) = decide_removal(view, instance, plan) {
+            let label = instance.label.clone();
             plan.actions.push(Action::Remove { label, why });
-        } else {
-            plan.look_at(due);
         }
     }
 }
 
-/// Whether a record that is signed, or is to be signed, gives the candidate a seat.
-fn is_called(observed: &Observed, plan: &Plan, candidate: &Candidate) -> bool {
-    let label = candidate.instance.as_ref().map(|(label, _)| label);
-    let mut places = observed.places.iter();
-    let named = |members: &[Member]| {
-        let key = candidate.member.as_ref().map(|member| member.public_key);
-        members.iter().any(|member| Some(member.public_key) == key)
-    };
-    places.any(|place| Some(&place.label) == label && place.member)
-        || plan.actions.iter().any(|action| match action {
-            Action::Propose { members, .. } => named(members),
-            _ => false,
-        })
+/// Returns why an instance is to be removed now, if it is.
+fn decide_removal(view: View<'_>, instance: &ObservedInstance, plan: &mut Plan) -> Option<Removal> {
+    let observed = view.observed;
+    let desired_state = view.desired.of(&instance.label);
+
+    // A removal that was already decided is carried out even in a cordoned zone.
+    if let DesiredState::Removed(why) = desired_state {
+        return Some(why);
+    }
+
+    let is_excused = observed
+        .cordon
+        .as_ref()
+        .is_some_and(|cordon| cordon.instances.contains(&instance.label));
+    if is_excused || !view.may(Operation::RemoveFailed, plan) {
+        return None;
+    }
+
+    if instance.useless.is_some() {
+        return instance.useless;
+    }
+
+    // A stopped node is removed once it has no seat and no change of the validators is pending.
+    match desired_state {
+        DesiredState::Stopped(stop) if !instance.member && observed.pending.is_none() => {
+            Some(Removal::Stopped(stop))
+        }
+        _ => None,
+    }
 }
 
-/// Returns the candidates that nobody needs now: those that a registry made, beyond the number needed and the spares,
-/// in the order in which candidates are used. A validator that is being started again may need one yet.
-pub fn surplus(desired: &Desired, observed: &Observed) -> Vec<NodeId> {
-    // A restarted registry takes longer to declare a validator failed than to remove its successor.
-    let is_unheard = |seat: &&Seat| matches!(&seat.condition, ValidatorCondition::Waiting { why, .. } if *why == Reason::NotHeardYet);
-    let unheard = observed.seats.iter().filter(is_unheard).count();
+/// Removes the candidates that a registry created, and that have not been needed for
+/// [`SURPLUS_GRACE`] (rule 11).
+pub(crate) fn remove_surplus(view: View<'_>, plan: &mut Plan) {
+    if !view.may(Operation::RemoveSurplus, plan) {
+        return;
+    }
 
-    let victims = victims(observed).len() + restarting(desired, observed) + unheard;
-    let needed = vacancies::newcomers(desired, observed, victims);
-    let needed = needed.max(vacancies::of_locked_record(observed));
-    let rest = observed
-        .candidates
+    for candidate in &view.observed.candidates {
+        let Some((label, InstanceOrigin::Registry)) = &candidate.instance else {
+            continue;
+        };
+        let Some(surplus_since) = candidate.surplus_since else {
+            continue;
+        };
+        if is_getting_seat(view.observed, plan, candidate) {
+            continue;
+        }
+
+        let remove_at = surplus_since + SURPLUS_GRACE;
+        if view.now < remove_at {
+            plan.look_at(remove_at);
+        } else {
+            plan.actions.push(Action::Remove {
+                label: label.clone(),
+                why: Removal::Surplus,
+            });
+        }
+    }
+}
+
+/// Returns whether a signed record, or one that this plan proposes, gives a candidate a seat.
+fn is_getting_seat(observed: &Observed, plan: &Plan, candidate: &Candidate) -> bool {
+    let instance_label = candidate.instance.as_ref().map(|(label, _)| label);
+    let is_in_signed_record = observed
+        .places
         .iter()
-        .skip(needed + observed.rules.spare_nodes);
-    // An owner's spare is kept for its seat, and is never removed.
+        .any(|instance| Some(&instance.label) == instance_label && instance.member);
+
+    let key = candidate.member.as_ref().map(|member| member.public_key);
+    let is_in_proposed_set = plan.actions.iter().any(|action| match action {
+        Action::Propose { members, .. } => {
+            members.iter().any(|member| Some(member.public_key) == key)
+        }
+        _ => false,
+    });
+
+    is_in_signed_record || is_in_proposed_set
+}
+
+/// Returns the candidates that are needed neither for a seat nor as spares, in the order in which
+/// candidates are used.
+pub fn surplus(desired: &Desired, observed: &Observed) -> Vec<NodeId> {
+    // A restarted registry takes longer to declare a validator failed than to remove a surplus
+    // candidate. So keep a candidate for each validator that has not reported yet.
+    let has_not_reported = |seat: &&Seat| {
+        matches!(
+            seat.condition,
+            ValidatorCondition::Waiting {
+                why: Reason::NotHeardYet,
+                ..
+            }
+        )
+    };
+    let unreported_validators = observed.seats.iter().filter(has_not_reported).count();
+
+    // A validator that is being restarted may yet have to be replaced too (rule 11).
+    let seats_at_risk = victims(observed).len()
+        + count_restarting_validators(desired, observed)
+        + unreported_validators;
+    let newcomers_needed = vacancies::newcomers(desired, observed, seats_at_risk)
+        .max(vacancies::of_locked_record(observed));
+
+    // A candidate that an owner has endorsed is kept for that owner's seats, and is never surplus.
     let is_endorsed = |candidate: &Candidate| {
         observed
             .owners
             .as_ref()
-            .is_some_and(|owned| owned.of(candidate).is_some())
+            .is_some_and(|node_owners| node_owners.of(candidate).is_some())
     };
-    let rest = rest.filter(|candidate| !is_endorsed(candidate));
-    rest.map(|candidate| candidate.label.clone()).collect()
+    observed
+        .candidates
+        .iter()
+        .skip(newcomers_needed + observed.rules.spare_nodes)
+        .filter(|candidate| !is_endorsed(candidate))
+        .map(|candidate| candidate.label.clone())
+        .collect()
 }

@@ -1,4 +1,8 @@
-//! Whether blocks are being finalised. The events carry an open halt over to the next process.
+//! Detects when the chain stops finalising blocks, and when it resumes.
+//!
+//! A *halt* is a period in which the highest known block is older than a threshold. Its start and
+//! its end are logged as events. Nothing else is stored: the next registry process learns of a halt
+//! in progress from the event log.
 
 use std::time::Duration;
 
@@ -12,8 +16,9 @@ use crate::{
     types::{cluster_event::ClusterEvent, effect::Output, logged::LoggedEvent},
 };
 
-/// The registry plans at least every ten seconds. During a longer gap it was paused, and could not hear of blocks.
-const MAX_GAP: Duration = Duration::from_secs(11);
+/// The longest gap between two reviews that counts towards the age of the head. The registry plans
+/// at least every ten seconds, so in a longer gap it was paused and could not learn of new blocks.
+const MAX_REVIEW_GAP: Duration = Duration::from_secs(11);
 
 /// What heartbeats say about the head of the chain.
 #[derive(Debug)]
@@ -21,30 +26,32 @@ pub(crate) struct HeadReports {
     pub(crate) origin: Origin,
     pub(crate) epoch: Epoch,
     pub(crate) head: Height,
-    /// Whether any validator reports a block now. Otherwise the head is that of a stored certificate.
+    /// Whether validators currently report a block. If not, `head` comes from a stored certificate.
     pub(crate) is_heard: bool,
+    /// Whether a quorum of validators has sent a heartbeat, or has called and exited since.
     pub(crate) has_quorum_started: bool,
     /// How long ago a node at the head last saw votes decide a block.
     pub(crate) decided: Option<Duration>,
-    /// Interval of heartbeats, and so the greatest age of a newly reported block.
+    /// The interval between heartbeats, which bounds the age of a newly reported block.
     pub(crate) interval: Duration,
-    /// Age of the head at which the chain is halted.
+    /// The age of the head from which the chain counts as halted.
     pub(crate) limit: Duration,
 }
 
-/// The highest block that was reported, and its age.
+/// The highest block that was reported, its age, and whether the chain counts as halted.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ChainProgress {
     epoch: Epoch,
     height: Height,
     age: Duration,
     checked: Now,
-    /// False until a quorum of a new chain has reported or exited: nodes may load a large genesis for long.
+    /// False until a quorum of a new chain has reported or exited. The head does not age before
+    /// that, because loading a large genesis can take nodes a long time.
     has_started: bool,
     is_halted: bool,
-    /// The first head that this process heard of. It has watched the chain from there on.
+    /// The first head that was reported to this process, which has observed all later halts itself.
     first: Option<Height>,
-    /// Halts below this block are in the log.
+    /// Halts below this height are already in the event log.
     logged: Option<Height>,
 }
 
@@ -56,11 +63,14 @@ impl ChainProgress {
         }
     }
 
-    /// Takes over the last halt from the stored events, oldest first.
+    /// Restores what is known of the latest halt from the stored `events`, ordered oldest first.
     pub(crate) fn recall(&mut self, events: &[Event], wall_ms: u64) {
         for event in events.iter().rev() {
             match LoggedEvent::of(event) {
-                Some(LoggedEvent::BlocksResumed { height }) => self.logged = Some(height),
+                Some(LoggedEvent::BlocksResumed { height }) => {
+                    self.logged = Some(height);
+                    return;
+                }
                 Some(LoggedEvent::BlocksStopped {
                     epoch,
                     height,
@@ -69,14 +79,17 @@ impl ChainProgress {
                     let logged_ms = event.time.parse().map_or(wall_ms, |time: jiff::Timestamp| {
                         time.as_millisecond().unsigned_abs()
                     });
-                    self.age = Duration::from_secs(seconds)
-                        + Duration::from_millis(wall_ms.saturating_sub(logged_ms));
-                    (self.epoch, self.height) = (epoch, height);
-                    (self.logged, self.is_halted) = (Some(height), true);
+                    let since_logged = Duration::from_millis(wall_ms.saturating_sub(logged_ms));
+
+                    self.age = Duration::from_secs(seconds) + since_logged;
+                    self.epoch = epoch;
+                    self.height = height;
+                    self.logged = Some(height);
+                    self.is_halted = true;
+                    return;
                 }
-                _ => continue,
+                _ => {}
             }
-            return;
         }
     }
 
@@ -84,7 +97,7 @@ impl ChainProgress {
         self.is_halted
     }
 
-    /// Returns the halt, without advice.
+    /// Returns the halt in progress, if any. Its `advice` is left empty.
     pub(crate) fn halt(&self) -> Option<Halt> {
         (self.is_halted && !mutant!(HaltUnreported)).then_some(Halt {
             height: self.height,
@@ -95,64 +108,83 @@ impl ChainProgress {
 
     /// Logs a halt that a validator saw while no registry was active.
     pub(crate) fn note_past(&mut self, halt: &Halt, out: &mut Output) {
-        let is_news = self.logged.is_none_or(|logged| halt.height >= logged);
-        if is_news && !self.is_halted && Some(halt.height) <= self.first {
-            self.logged = self.first.map(Height::next);
-            let Halt {
-                height, seconds, ..
-            } = *halt;
-            out.event(&ClusterEvent::BlocksStopped {
-                epoch: self.epoch,
-                height,
-                seconds,
-            });
-            out.event(&ClusterEvent::BlocksResumed {
-                height: self.height,
-                seconds,
-            });
+        let is_already_logged = self.logged.is_some_and(|bound| halt.height < bound);
+        let predates_this_process = self
+            .first
+            .is_some_and(|first_head| halt.height <= first_head);
+        if is_already_logged || self.is_halted || !predates_this_process {
+            return;
         }
+
+        // Other validators report the same halt, and it must be logged only once.
+        self.logged = self.first.map(Height::next);
+        out.event(&ClusterEvent::BlocksStopped {
+            epoch: self.epoch,
+            height: halt.height,
+            seconds: halt.seconds,
+        });
+        out.event(&ClusterEvent::BlocksResumed {
+            height: self.height,
+            seconds: halt.seconds,
+        });
     }
 
-    /// Takes in the reports as of this turn, and announces the start or end of a halt.
-    pub(crate) fn review(&mut self, seen: &HeadReports, out: &mut Output) {
-        let gap = out
-            .at
-            .now
-            .saturating_sub(std::mem::replace(&mut self.checked, out.at.now));
-        if self.has_started && gap <= MAX_GAP {
-            self.age += gap;
+    /// Updates the head and its age from the current reports, and logs the start or end of a halt.
+    pub(crate) fn review(&mut self, reports: &HeadReports, out: &mut Output) {
+        let since_last_review = out.at.now.saturating_sub(self.checked);
+        self.checked = out.at.now;
+        if self.has_started && since_last_review <= MAX_REVIEW_GAP {
+            self.age += since_last_review;
         }
-        self.has_started |= seen.has_quorum_started;
-        // The genesis block is no progress.
-        self.height = self.height.max(seen.origin.height());
-        if seen.is_heard {
-            self.first.get_or_insert(seen.head);
-            // A forced recovery or a restore continues from a lower block.
-            if std::mem::replace(&mut self.epoch, seen.epoch) != seen.epoch {
-                self.height = self.height.min(seen.head);
+        self.has_started |= reports.has_quorum_started;
+
+        // Start at the height of the genesis block, so that reporting it does not count as
+        // progress.
+        self.height = self.height.max(reports.origin.height());
+
+        if reports.is_heard {
+            self.first.get_or_insert(reports.head);
+
+            // After a forced recovery or a restore, the new epoch continues from a lower block.
+            if self.epoch != reports.epoch {
+                self.epoch = reports.epoch;
+                self.height = self.height.min(reports.head);
             }
         }
-        if seen.head > self.height {
-            (self.height, self.has_started) = (seen.head, true);
-            // A node that returns may report a block from before the halt.
-            if self.is_halted && seen.decided.is_some_and(|age| age < seen.limit) {
-                (self.is_halted, self.logged) = (false, Some(seen.head));
-                out.event(&ClusterEvent::BlocksResumed {
-                    height: seen.head,
-                    seconds: self.age.as_secs(),
-                });
-            }
-            if !self.is_halted {
-                self.age = seen.decided.unwrap_or_default().min(seen.interval);
-            }
+
+        if reports.head > self.height {
+            self.advance_head(reports, out);
         }
-        if !self.is_halted && self.age >= seen.limit {
+
+        if !self.is_halted && self.age >= reports.limit {
             self.is_halted = true;
             out.event(&ClusterEvent::BlocksStopped {
                 epoch: self.epoch,
                 height: self.height,
                 seconds: self.age.as_secs(),
             });
+        }
+    }
+
+    /// Moves to a higher reported head, which may end a halt.
+    fn advance_head(&mut self, reports: &HeadReports, out: &mut Output) {
+        self.height = reports.head;
+        self.has_started = true;
+
+        // Only a recent block ends the halt. A node that comes back may report a block that was
+        // decided before the halt started.
+        let is_recently_decided = reports.decided.is_some_and(|age| age < reports.limit);
+        if self.is_halted && is_recently_decided {
+            self.is_halted = false;
+            self.logged = Some(reports.head);
+            out.event(&ClusterEvent::BlocksResumed {
+                height: reports.head,
+                seconds: self.age.as_secs(),
+            });
+        }
+
+        if !self.is_halted {
+            self.age = reports.decided.unwrap_or_default().min(reports.interval);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Settings of one process, and the signer of the authority.
+//! The settings of a registry process, and the signer that holds the authority key.
 
 use axolotl_common::{
     Appointment, EpochRecord, KeyPair, PublicKey, Signature, SignedRecord,
@@ -10,18 +10,18 @@ use crate::types::rules::Rules;
 /// Settings that do not change while the process runs.
 #[derive(Debug)]
 pub struct CoreSettings {
-    /// Settings of the rules.
+    /// The limits, timings and policies by which the core decides.
     pub rules: Rules,
-    /// What a genesis formed here is made from.
+    /// The template from which this registry forms a genesis.
     pub genesis: GenesisTemplate,
-    /// What signs for the authority.
+    /// Signs with the authority key.
     pub authority: AuthoritySigner,
-    /// Its appointment by the offline keys, unless the key is the one in the genesis.
+    /// The appointment of the authority key; `None` if the genesis names that key.
     pub appointment: Option<Box<Appointment>>,
 }
 
 impl CoreSettings {
-    /// Signs the notice that a process is refused or held.
+    /// Signs the notice that a node's process is refused, or must not vote.
     pub(crate) fn refusal_proof(&self, notice: &[u8]) -> Box<RefusalProof> {
         Box::new(RefusalProof {
             signature: self.authority.sign(notice),
@@ -29,13 +29,16 @@ impl CoreSettings {
         })
     }
 
-    /// Whether a chain that is formed here takes the short form of signatures, if its validators know it.
+    /// Returns whether a chain that this registry forms uses the short form of signed messages,
+    /// provided that its validators support it. With an external signer that is the default.
     pub(crate) fn founds_short(&self) -> bool {
-        let is_outside = matches!(self.authority, AuthoritySigner::Outside(_));
-        self.genesis.short_signatures().unwrap_or(is_outside)
+        let has_external_signer = matches!(self.authority, AuthoritySigner::Outside(_));
+        self.genesis
+            .short_signatures()
+            .unwrap_or(has_external_signer)
     }
 
-    /// Signs a record, by the message that its chain requires.
+    /// Signs a record. `message` is the encoding of the record in the form that its chain requires.
     pub(super) fn sign(&self, message: &[u8], record: EpochRecord) -> SignedRecord {
         let signature = self.authority.sign(message);
         SignedRecord {
@@ -45,22 +48,26 @@ impl CoreSettings {
     }
 }
 
-/// What signs for the authority.
+/// The holder of the authority key: this process, or an external signer.
 ///
-/// With the key, everything is signed in the turn that decides it. Without it the core decides as quickly, and gives out
-/// [`Signature::MISSING`]: the caller has that signed before it leaves the process. A record is durable before, so that its number
-/// has one content whatever happens meanwhile; it is sent once
-/// [`SigningInputs::add_signature`](crate::SigningInputs::add_signature) has its signature.
+/// If this process has the key, every message is signed in the turn that decides it. The core does
+/// not wait for an external signer either. It puts [`Signature::MISSING`] into the message, and the
+/// caller has the message signed before it leaves the process.
+///
+/// An epoch record is made durable before it is signed externally, so that no crash can lead to two
+/// records with one number. The record is sent to nodes once
+/// [`SigningInputs::add_signature`](crate::SigningInputs::add_signature) has supplied its
+/// signature.
 #[derive(Debug)]
 pub enum AuthoritySigner {
-    /// The authority key.
+    /// This process has the authority key.
     Key(KeyPair),
-    /// Somebody outside, who has the key with this public half.
+    /// An external signer has the private key that belongs to this public key.
     Outside(PublicKey),
 }
 
 impl AuthoritySigner {
-    /// Returns the public half of the authority key.
+    /// Returns the authority's public key.
     pub fn public(&self) -> PublicKey {
         match self {
             Self::Key(key) => key.public(),
@@ -68,7 +75,7 @@ impl AuthoritySigner {
         }
     }
 
-    /// Signs a message, or leaves that to the caller.
+    /// Signs a message. Returns [`Signature::MISSING`] if the signer is external.
     pub fn sign(&self, message: &[u8]) -> Signature {
         match self {
             Self::Key(key) => key.sign(message),

@@ -1,4 +1,9 @@
-//! Which form of a message the authority signs, and how long that may get (decision 77).
+//! Chooses the form in which the authority signs directives, and computes the size of the longest
+//! message that it may have to sign.
+//!
+//! In the *long form* the authority signs a whole message, which may exceed the size limit of an
+//! external signer. In the *short form* the signed bytes have a small, fixed size. See
+//! docs/decisions/0077-short-signatures.md.
 
 use axolotl_common::{
     PublicKey,
@@ -7,44 +12,53 @@ use axolotl_common::{
     short_form::{SHORT_FORM_VERSION, SignatureForm},
 };
 
-use super::{
-    discovery, membership::chain::TrackedChain, settings::CoreSettings, state::KernelState,
-};
+use super::{discovery, settings::CoreSettings, state::KernelState};
 
-/// Returns the form of the directives to a node.
+/// Returns the form in which the directives to a node are signed.
 ///
-/// A signer that refuses a long list of peers blocks the directives behind it. So the form is short as soon as anything shows that
-/// the chain has it or is about to: otherwise neither the adopting record could be sent, nor a new store learn of it.
+/// If the signer refuses a long list of peers, all directives behind that list are blocked. The
+/// short form is therefore used at the first sign that the chain has adopted it, or is about to.
+/// Otherwise the record that adopts it could not be sent, and a new store could not learn of that
+/// record.
 pub(crate) fn directive_form(
     state: &KernelState,
     settings: &CoreSettings,
-    to: &PublicKey,
+    recipient: &PublicKey,
 ) -> SignatureForm {
-    let Some(node) = state.nodes.by_key(to) else {
+    let Some(node) = state.nodes.by_key(recipient) else {
         return SignatureForm::Long;
     };
-    let reported = node
-        .live
-        .beat
-        .as_ref()
-        .and_then(|(_, beat)| beat.params.as_ref());
-    let has_or_gets = |chain: &TrackedChain| {
-        let pending = chain.pending.as_ref();
-        chain.signs_short() || pending.is_some_and(|signed| signed.record.enables_short_form())
+
+    let store_expects_short_form = match state.membership.chain() {
+        Some(chain) => {
+            let pending = chain.pending.as_ref();
+            chain.signs_short() || pending.is_some_and(|signed| signed.record.enables_short_form())
+        }
+        None => settings.founds_short(),
     };
-    let chain = state.membership.chain();
-    let is_due = chain.map_or_else(|| settings.founds_short(), has_or_gets)
-        || reported.is_some_and(|params| params.newest().short_signatures);
-    SignatureForm::short_if(is_due && node.record.versions.params >= SHORT_FORM_VERSION)
+    let node_reports_short_form = node
+        .last_heartbeat()
+        .and_then(|heartbeat| heartbeat.params.as_ref())
+        .is_some_and(|params| params.newest().short_signatures);
+    let node_supports_short_form = node.record.versions.params >= SHORT_FORM_VERSION;
+
+    SignatureForm::short_if(
+        (store_expects_short_form || node_reports_short_form) && node_supports_short_form,
+    )
 }
 
-/// Returns the size of the longest message that healing may need signed; `None` if every message is short.
+/// Returns the size in bytes of the longest message that healing may need signed. Returns `None` if
+/// the chain uses the short form, or does not exist yet.
 pub(crate) fn longest_message(state: &KernelState) -> Option<usize> {
-    let chain = state.membership.chain();
-    let validators = chain.filter(|chain| !chain.signs_short())?.validators.len();
+    let chain = state.membership.chain()?;
+    if chain.signs_short() {
+        return None;
+    }
+
     let peers = Directive::Peers {
         peers: discovery::peers(state),
     };
-    let list = SignedDirective::unsigned(0, PublicKey([0; 32]), 0, peers);
-    Some(max_recovery_message_bytes(validators).max(list.sign_bytes().len()))
+    let peer_list = SignedDirective::unsigned(0, PublicKey([0; 32]), 0, peers);
+    let recovery_message_bytes = max_recovery_message_bytes(chain.validators.len());
+    Some(recovery_message_bytes.max(peer_list.sign_bytes().len()))
 }

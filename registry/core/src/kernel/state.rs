@@ -1,4 +1,7 @@
 //! The parts of the kernel's state, and the read-only queries that span several of them.
+//!
+//! A node is *trusted* if it has a seat or may get one. A report counts as *recent* until the time
+//! after which a silent node is no longer healthy.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -50,29 +53,33 @@ pub struct KernelState {
     pub fleet: Fleet,
     /// How validators behave in consensus.
     pub conduct: Conduct,
-    /// Settings.
+    /// The limits, timings and policies from the settings.
     pub rules: Rules,
-    /// What the features ask for.
+    /// What the features ask of the kernel.
     pub(crate) feature_requests: FeatureRequests,
+    /// The disruption budget, which limits how many validators Kubernetes may evict at once.
     pub(crate) disruption: Disruption,
+    /// Commit certificates that prove how far the chain has come.
     pub(crate) certificates: Certificates,
+    /// How far the backup archives reach.
     pub(crate) archives: Archives,
     pub(crate) refused_validators: RefusedValidators,
     pub(crate) progress: ChainProgress,
     pub(crate) endorsements: Endorsements,
-    /// The validators that the owners in the genesis template name, in their order.
+    /// The validator keys that the owners list in the genesis template, in that order.
     pub(crate) founders: Vec<PublicKey>,
-    /// Generation of this registry's authority.
+    /// The generation of this registry's authority key.
     pub(crate) generation: u64,
-    /// The recovery under way.
+    /// The recovery in progress.
     pub(crate) recovering: Option<Recovering>,
+    /// Whether the store is this registry's own, or was restored or adopted.
     pub(crate) provenance: StoreProvenance,
-    /// Until when this start holds the lease, where one is needed.
+    /// When this process's lease expires. Unused if the settings require no lease.
     pub(crate) leased_until: Now,
 }
 
 impl KernelState {
-    /// Returns the state of a process that starts on this store at this wall-clock time.
+    /// Builds the state from the store, for a process that starts at the wall-clock time `wall_ms`.
     pub(crate) fn restored(
         stored: Stored,
         rules: &Rules,
@@ -105,385 +112,490 @@ impl KernelState {
         self.certificates.highest(self.membership.chain()?)
     }
 
-    /// Returns the space that the settings allow for a node's data, if the registry runs the node.
+    /// Returns the bytes that the settings allow for a node's data, if the node is managed.
     pub(crate) fn disk_limit(&self, record: &NodeRecord) -> Option<u64> {
         self.fleet.managed_of(record)?;
         self.rules.node_disk
     }
 
-    /// Returns the highest height that more living validators report to have reached than may lie. Where
-    /// fewer validators report anything, returns the lowest height that they report, and without any report the origin.
+    /// Returns whether a report is recent enough for its sender to count as alive.
+    pub(crate) fn is_recent_report(&self, received_at: Now, now: Now) -> bool {
+        now.saturating_sub(received_at) < self.rules.timings.unhealthy_after
+    }
+
+    /// Returns the highest height that at least one honest validator has reached, according to
+    /// recent heartbeats. That takes one more report than the number of tolerated Byzantine faults.
+    ///
+    /// With fewer reports, returns the lowest reported height, and with none that of the genesis.
     pub fn head(&self, now: Now) -> Height {
         let Some(chain) = self.membership.chain() else {
             return Height::default();
         };
-        let set = &chain.validators;
-        let members = set.members().iter();
-        let beats =
-            members.filter_map(|member| self.nodes.by_key(&member.public_key)?.live.beat.as_ref());
-        let in_time = |at: &Now| now.saturating_sub(*at) < self.rules.timings.unhealthy_after;
-        let heights = beats.filter(|(at, _)| in_time(at));
-        let mut heights: Vec<Height> = heights.map(|(_, beat)| beat.height).collect();
+        let validators = &chain.validators;
+
+        let mut heights: Vec<Height> = validators
+            .members()
+            .iter()
+            .filter_map(|member| self.nodes.by_key(&member.public_key)?.live.beat.as_ref())
+            .filter(|(received_at, _)| self.is_recent_report(*received_at, now))
+            .map(|(_, heartbeat)| heartbeat.height)
+            .collect();
         heights.sort_unstable();
-        let liars = set.rule().byzantine_faults(set.len());
-        let believed = heights.iter().rev().nth(liars).or(heights.first());
-        believed
+
+        let max_byzantine = validators.rule().byzantine_faults(validators.len());
+        let confirmed_height = heights.iter().rev().nth(max_byzantine);
+        confirmed_height
+            .or(heights.first())
             .copied()
             .unwrap_or(chain.document.origin().height())
     }
 
-    /// Returns for each key the newest time at which a living, trusted node reported that it reaches this key.
+    /// Returns, for each key, when another node last reported that it can reach that key. Only
+    /// recent heartbeats of trusted nodes count.
     pub(crate) fn reached(&self, now: Now) -> BTreeMap<PublicKey, Now> {
-        let mut reached = BTreeMap::new();
-        for node in self.nodes.all().values() {
-            let Some((at, beat)) = &node.live.beat else {
+        let mut last_reached = BTreeMap::new();
+        for reporter in self.nodes.all().values() {
+            let Some((received_at, heartbeat)) = &reporter.live.beat else {
                 continue;
             };
-            if now.saturating_sub(*at) >= self.rules.timings.unhealthy_after
-                || !self.is_trusted(&node.record)
-            {
+            if !self.is_recent_report(*received_at, now) || !self.is_trusted(&reporter.record) {
                 continue;
             }
-            let others = beat
+
+            let peers = heartbeat
                 .reachable
                 .iter()
-                .filter(|k| **k != node.record.public_key);
-            for key in others {
-                let newest = reached.entry(*key).or_insert(*at);
-                *newest = (*newest).max(*at);
+                .filter(|key| **key != reporter.record.public_key);
+            for peer in peers {
+                let newest = last_reached.entry(*peer).or_insert(*received_at);
+                *newest = (*newest).max(*received_at);
             }
         }
-        reached
+        last_reached
     }
 
-    /// Whether this start holds the lease, or needs none.
+    /// Returns whether this process holds the lease, or needs none.
     ///
-    /// The lease only keeps two registries from competing. It is no fence, since a process may pause between this check and a
-    /// signature: nodes also refuse directives of a start older than the one that they have met.
+    /// The lease only keeps two registries from competing. Safety does not rest on it, because a
+    /// process may pause between this check and a signature. For that case, nodes refuse directives
+    /// from a registry start that is older than the newest one they have accepted.
     pub fn holds_lease(&self, now: Now) -> bool {
         self.lapsed(now).is_none()
     }
 
-    /// Returns a reason when the lease is needed and not held.
+    /// Returns [`Fence::NoLease`] if this process needs the lease and does not hold it.
     pub(crate) fn lapsed(&self, now: Now) -> Option<Fence> {
-        let is_held = !self.rules.takes_lease || now < self.leased_until || mutant!(LeaseIgnored);
-        (!is_held).then_some(Fence::NoLease)
+        let may_act = !self.rules.takes_lease || now < self.leased_until || mutant!(LeaseIgnored);
+        (!may_act).then_some(Fence::NoLease)
     }
 
-    /// Returns the parameters of the chain: by its records, or, where the store lacks older ones, as more validators report them
-    /// than may lie.
+    /// Returns the parameters of the chain.
+    ///
+    /// They follow from the epoch records. If the store lacks older records, it prefers a schedule
+    /// that so many validators report that one of them must be honest.
     pub(crate) fn params(&self, chain: &TrackedChain) -> ParamsSchedule {
         if chain.has_all_records {
             return chain.params;
         }
-        let set = &chain.validators;
-        let reported = set.members().iter().filter_map(|member| {
-            let (_, beat) = self.nodes.by_key(&member.public_key)?.live.beat.as_ref()?;
-            beat.params.as_deref().filter(|_| beat.epoch == set.epoch())
-        });
-        let liars = set.rule().byzantine_faults(set.len());
-        let is_true =
-            |one: &&ParamsSchedule| reported.clone().filter(|other| other == one).count() > liars;
-        reported
-            .clone()
-            .find(is_true)
-            .map_or(chain.params, |params| *params)
+
+        let validators = &chain.validators;
+        let reported_schedules = validators
+            .members()
+            .iter()
+            .filter_map(|member| self.nodes.by_key(&member.public_key)?.last_heartbeat())
+            .filter(|heartbeat| heartbeat.epoch == validators.epoch())
+            .filter_map(|heartbeat| heartbeat.params.as_deref());
+
+        let max_byzantine = validators.rule().byzantine_faults(validators.len());
+        for schedule in reported_schedules.clone() {
+            let identical_reports = reported_schedules
+                .clone()
+                .filter(|other| *other == schedule);
+            if identical_reports.count() > max_byzantine {
+                return *schedule;
+            }
+        }
+        chain.params
     }
 
-    /// Returns the version of parameter records that a node must know to follow the chain, once every signed record is in force.
+    /// Returns the version of parameter records that a node must support to follow the chain, once
+    /// every signed record is in force.
     pub(crate) fn params_version(&self, chain: &TrackedChain) -> u32 {
+        let mut version = chain.params_version;
+
+        // Validators may report parameters that come from records which the store lacks.
         let params = self.params(chain);
-        let reported = (params != chain.params)
-            .then(|| params.in_force.version().max(params.newest().version()));
-        let waiting = chain.waiting_params().map(|(_, change)| change.version());
-        chain.params_version.max(reported.max(waiting).unwrap_or(0))
+        if params != chain.params {
+            version = version
+                .max(params.in_force.version())
+                .max(params.newest().version());
+        }
+
+        if let Some((_, pending_change)) = chain.waiting_params() {
+            version = version.max(pending_change.version());
+        }
+        version
     }
 
-    /// Whether the release of a node has a version of the protocol in common with that of each validator, and knows the
-    /// forks and parameter records of the chain.
+    /// Returns whether a node's release supports the chain's forks, parameter records and
+    /// ownership, and shares a protocol version with every validator.
     pub(crate) fn speaks_with_validators(&self, record: &NodeRecord) -> bool {
-        let chain = self.membership.chain().into_iter();
-        let members = chain.flat_map(|chain| chain.validators.members());
-        let mut nodes = members.filter_map(|member| self.nodes.by_key(&member.public_key));
-        let versions = &record.versions;
-        let knows_rules = |chain: &TrackedChain| {
-            chain.newest_fork() <= versions.fork
-                && self.params_version(chain) <= versions.params
-                && chain
-                    .ownerships()
-                    .all(|owned| versions.supports_ownership(owned))
+        let Some(chain) = self.membership.chain() else {
+            return true;
         };
-        self.membership.chain().is_none_or(knows_rules)
-            && nodes.all(|node| node.record.versions.shares_protocol_with(versions))
+        let versions = &record.versions;
+
+        let supports_chain_rules = chain.newest_fork() <= versions.fork
+            && self.params_version(chain) <= versions.params
+            && chain
+                .ownerships()
+                .all(|ownership| versions.supports_ownership(ownership));
+        if !supports_chain_rules {
+            return false;
+        }
+
+        chain
+            .validators
+            .members()
+            .iter()
+            .filter_map(|member| self.nodes.by_key(&member.public_key))
+            .all(|validator| validator.record.versions.shares_protocol_with(versions))
     }
 
-    /// Whether the node that an instance runs votes in the epoch in force, or will by a record that is signed.
-    pub(crate) fn is_member(&self, label: &NodeId) -> bool {
-        // A duplicate on another machine has a key of its own, and may have registered later.
+    /// Returns whether the node that an instance runs has a seat in the epoch in force, or gets one
+    /// by a signed record.
+    pub(crate) fn is_member(&self, instance: &NodeId) -> bool {
+        // Check every key of the instance, and not only the newest. A duplicate of the instance on
+        // another machine has its own key, and may have registered after the validator.
         let mut records = self.nodes.all().values().map(|node| &node.record);
-        records.any(|record| {
-            record.instance.as_ref() == Some(label)
+        let runs_registered_validator = records.any(|record| {
+            record.instance.as_ref() == Some(instance)
                 && record.superseded_by.is_none()
                 && self.membership.has_or_gets_seat(&record.public_key)
-        }) || self.is_unregistered_validator(label)
+        });
+        runs_registered_validator || self.is_unregistered_validator(instance)
     }
 
-    /// Whether a record gives a seat to the node of this label, which has not registered with this store: the
-    /// store is an older copy, or the chain was adopted.
+    /// Returns whether an epoch record gives a seat to a node with this label that has never
+    /// registered with this store. That happens if the store is an older copy, or was adopted.
     pub(crate) fn is_unregistered_validator(&self, label: &NodeId) -> bool {
-        self.membership.chain().is_some_and(|chain| {
-            let mut members = chain.validators.members().iter().chain(chain.called());
-            members.any(|m| m.node_id == *label && !self.nodes.labels().contains_key(&m.public_key))
+        let Some(chain) = self.membership.chain() else {
+            return false;
+        };
+
+        let mut members = chain.validators.members().iter().chain(chain.called());
+        members.any(|member| {
+            member.node_id == *label && !self.nodes.labels().contains_key(&member.public_key)
         })
     }
 
-    /// Whether a node has a seat, or may get one. Anybody with the join token can run the others, so their reports decide nothing.
+    /// Returns whether a node has a seat, or may get one. Anybody with the join token can run an
+    /// untrusted node, so no decision may rest on the reports of such a node.
     pub fn is_trusted(&self, record: &NodeRecord) -> bool {
         self.membership.has_or_gets_seat(&record.public_key) || self.may_validate(record)
     }
 
-    /// Whether a node may be given a seat among the validators.
+    /// Returns whether a node may be given a seat among the validators.
     pub fn may_validate(&self, record: &NodeRecord) -> bool {
         if mutant!(StrangerSeated) {
             return true;
         }
-        let key = &record.public_key;
-        if self.conduct.equivocations().contains_key(key) {
+        if self
+            .conduct
+            .equivocations()
+            .contains_key(&record.public_key)
+        {
             return false;
         }
-        let is_managed = |instance: &NodeId| self.fleet.managed().contains_key(instance);
+
         match record.standing {
             Standing::Revoked => false,
             Standing::Approved => true,
-            Standing::Undecided => {
-                record.instance.as_ref().is_some_and(is_managed)
-                    || self.rules.approved_keys.contains(key)
-                    || self.is_endorsed(&record.as_member())
-                    // With owners, a former seat is no right: its owner may have left, or revoked the node.
-                    || match self.membership.ownership() {
-                        Some(_) => self.membership.has_or_gets_seat(key),
-                        None => self.membership.has_named(key),
-                    }
-            }
+            Standing::Undecided => self.is_implicitly_approved(record),
         }
     }
 
-    /// Whether an owner vouches for a node: by an endorsement, or before the genesis by naming it in the template.
+    /// Returns whether a node that was neither approved nor revoked may have a seat nevertheless.
+    fn is_implicitly_approved(&self, record: &NodeRecord) -> bool {
+        let key = &record.public_key;
+        let is_managed = record
+            .instance
+            .as_ref()
+            .is_some_and(|instance| self.fleet.managed().contains_key(instance));
+        if is_managed
+            || self.rules.approved_keys.contains(key)
+            || self.is_endorsed(&record.as_member())
+        {
+            return true;
+        }
+
+        // On a chain with owners, a former seat does not entitle a node to another one: the seat's
+        // owner may have left, or may have revoked the node.
+        if self.membership.ownership().is_some() {
+            self.membership.has_or_gets_seat(key)
+        } else {
+            self.membership.has_named(key)
+        }
+    }
+
+    /// Returns whether an owner has endorsed a node. Before the genesis, an owner does that by
+    /// naming the node's key in the genesis template.
     pub(crate) fn is_endorsed(&self, node: &Member) -> bool {
         match self.membership.chain() {
             None => self.founders.contains(&node.public_key),
             Some(chain) => chain
                 .ownerships()
-                .any(|owners| self.endorsements.endorser(owners, node).is_some()),
+                .any(|ownership| self.endorsements.endorser(ownership, node).is_some()),
         }
     }
 
-    /// Returns the number of validators in a genesis that is formed here.
+    /// Returns the number of validators in a genesis that this registry forms.
     pub(crate) fn genesis_size(&self) -> usize {
-        match self.founders.len() {
-            0 => self.rules.genesis_nodes,
-            named => named,
+        if self.founders.is_empty() {
+            self.rules.genesis_nodes
+        } else {
+            self.founders.len()
         }
     }
 
-    /// Returns the highest number that was ever in use.
+    /// Returns the highest number that any node has ever had, including removed nodes.
     pub fn max_number(&self) -> u64 {
-        let nodes = self.nodes.all().values().map(|node| node.record.number);
-        let managed = self
+        let registered_numbers = self.nodes.all().values().map(|node| node.record.number);
+        let managed_numbers = self
             .fleet
             .managed()
             .values()
             .map(|managed| managed.record.number);
-        let present = nodes.chain(managed).max().unwrap_or(0);
-        match mutant!(NumberReused) {
-            true => present,
-            false => present.max(self.fleet.highest_number()),
+        let highest_on_record = registered_numbers.chain(managed_numbers).max().unwrap_or(0);
+
+        if mutant!(NumberReused) {
+            highest_on_record
+        } else {
+            highest_on_record.max(self.fleet.highest_number())
         }
     }
 
-    /// Returns what is known of a node's process. Nobody reports the exit of a hand-started one, but after a drain it is intended.
-    fn runtime_fact(&self, record: &NodeRecord) -> RuntimeFact {
-        match self.fleet.managed_of(record) {
-            Some(managed) => managed.fact(),
-            None if record.leaving.is_some()
-                && !self.membership.has_or_gets_seat(&record.public_key) =>
-            {
-                RuntimeFact::Stopped(Reason::Stopped { how: Stop::Drained })
-            }
-            None => RuntimeFact::Unmanaged,
+    /// Returns what is known about whether a node's process runs.
+    fn runtime_status(&self, record: &NodeRecord) -> RuntimeFact {
+        if let Some(managed) = self.fleet.managed_of(record) {
+            return managed.fact();
+        }
+
+        // No runtime reports the exit of a node that was started by hand. But a drained node is
+        // ordered to stop, so its silence is not a failure.
+        let is_drained =
+            record.leaving.is_some() && !self.membership.has_or_gets_seat(&record.public_key);
+        if is_drained {
+            RuntimeFact::Stopped(Reason::Stopped { how: Stop::Drained })
+        } else {
+            RuntimeFact::Unmanaged
         }
     }
 
-    /// Whether a node without the right to a seat was removed, or has lost the endorsement that admitted it.
+    /// Returns whether an untrusted node was removed, or has lost the endorsement that admitted it.
     pub(crate) fn has_lost_admission(&self, record: &NodeRecord) -> bool {
-        let is_orphan = record.needs_endorsement
+        let has_lost_endorsement = record.needs_endorsement
             && !self.is_endorsed(&record.as_member())
             && !self.membership.has_named(&record.public_key);
-        (is_orphan || record.leaving == Some(Leaving::Delete)) && !self.is_trusted(record)
-    }
-
-    /// Whether nobody expects a silent node back: it has no seat, and was removed, revoked, or followed by an approved key.
-    fn has_departed(&self, record: &NodeRecord) -> bool {
         let is_removed = record.leaving == Some(Leaving::Delete);
-        !self.membership.has_or_gets_seat(&record.public_key)
-            && match self.fleet.managed_of(record) {
-                // The registry's own nodes are forgotten when their removal is complete.
-                Some(managed) => is_removed && managed.record.origin == InstanceOrigin::Given,
-                None => {
-                    is_removed
-                        || self.has_lost_admission(record)
-                        || record.standing == Standing::Revoked
-                        || self
-                            .nodes
-                            .namesakes(record)
-                            .any(|later| self.is_trusted(later))
-                }
-            }
+        (has_lost_endorsement || is_removed) && !self.is_trusted(record)
     }
 
-    /// Whether a node has reported a full disk, or another one has for the same disk.
+    /// Returns whether a silent node is gone for good: it has no seat, and was removed, revoked, or
+    /// succeeded by a trusted key.
+    fn has_departed(&self, record: &NodeRecord) -> bool {
+        if self.membership.has_or_gets_seat(&record.public_key) {
+            return false;
+        }
+
+        let is_removed = record.leaving == Some(Leaving::Delete);
+        match self.fleet.managed_of(record) {
+            // A node that the registry created stays visible until its removal is complete. Its
+            // record is deleted then.
+            Some(managed) => is_removed && managed.record.origin == InstanceOrigin::Given,
+            None => {
+                is_removed
+                    || self.has_lost_admission(record)
+                    || record.standing == Standing::Revoked
+                    || self.has_trusted_successor(record)
+            }
+        }
+    }
+
+    /// Returns whether a trusted key has registered later, and asked for this node's label.
+    fn has_trusted_successor(&self, record: &NodeRecord) -> bool {
+        self.nodes
+            .namesakes(record)
+            .any(|successor| self.is_trusted(successor))
+    }
+
+    /// Returns whether a node's disk is full: by its own report, or by that of a trusted node on
+    /// the same disk which was last seen no earlier.
     pub(crate) fn has_full_disk(&self, node: &Node) -> bool {
-        let disk = |node: &Node| Some((node.live.disk_id?, self.failure_domain(&node.record)));
-        let mut full = self
-            .nodes
+        if node.full_disk().is_some() {
+            return true;
+        }
+
+        // Disks on different machines can have the same ID, so compare the failure domain too.
+        let disk_of = |node: &Node| Some((node.live.disk_id?, self.failure_domain(&node.record)));
+        self.nodes
             .all()
             .values()
-            .filter(|other| other.full_disk().is_some() && self.is_trusted(&other.record));
-        node.full_disk().is_some()
-            || full.any(|other| {
-                disk(other).is_some()
-                    && disk(other) == disk(node)
-                    && other.live.heard >= node.live.heard
+            .filter(|other| other.full_disk().is_some() && self.is_trusted(&other.record))
+            .any(|other| {
+                let is_same_disk = disk_of(other).is_some() && disk_of(other) == disk_of(node);
+                is_same_disk && other.live.heard >= node.live.heard
             })
     }
 
-    /// Whether a node would be of use after a restart of its machine: nobody has removed or succeeded it, and it is fit to vote.
+    /// Returns whether a node would be of use after a restart of its machine: it was not removed,
+    /// revoked or succeeded by another key, and it is fit to vote.
     pub(crate) fn is_expected_back(&self, node: &Node) -> bool {
         let record = &node.record;
-        let beat = node.live.beat.as_ref();
-        let managed = self.fleet.managed_of(record);
-        record.leaving.is_none()
-            && record.superseded_by.is_none()
-            && record.standing != Standing::Revoked
-            && managed.is_none_or(|managed| managed.record.removing.is_none())
-            && beat.is_none_or(|(_, beat)| beat.unfit.is_none() && !beat.data_lost)
-            && !self
-                .conduct
-                .equivocations()
-                .contains_key(&record.public_key)
-            && !self
-                .nodes
-                .namesakes(record)
-                .any(|later| self.is_trusted(later))
-    }
-
-    /// Whether the cordon of its zone excuses a node's absence.
-    pub(crate) fn is_cordoned(&self, label: &NodeId) -> bool {
-        self.feature_requests
-            .cordon
-            .as_ref()
-            .is_some_and(|one| one.nodes.contains(label))
-            && self
-                .nodes
-                .all()
-                .get(label)
-                .is_some_and(|node| self.is_expected_back(node))
-    }
-
-    /// Whether a planned restart excuses a node's absence.
-    pub(crate) fn is_excused(&self, record: &NodeRecord, now: Now) -> bool {
-        let until = self
+        let is_being_removed = self
             .fleet
             .managed_of(record)
-            .and_then(|managed| self.feature_requests.excused_until(&managed.record.label));
-        until.is_some_and(|until| now < until)
+            .is_some_and(|managed| managed.record.removing.is_some());
+        let is_retired = is_being_removed
+            || record.leaving.is_some()
+            || record.superseded_by.is_some()
+            || record.standing == Standing::Revoked;
+
+        let is_fit = node
+            .last_heartbeat()
+            .is_none_or(|heartbeat| heartbeat.unfit.is_none() && !heartbeat.data_lost);
+        let has_equivocated = self
+            .conduct
+            .equivocations()
+            .contains_key(&record.public_key);
+
+        !is_retired && is_fit && !has_equivocated && !self.has_trusted_successor(record)
     }
 
-    /// Returns the verdict on every node and every managed instance that has not registered, by label. Departed nodes have none, and
-    /// so appear in no status, metric or alert.
+    /// Returns whether a node may be down because its zone is cordoned for maintenance.
+    pub(crate) fn is_cordoned(&self, label: &NodeId) -> bool {
+        let cordon = self.feature_requests.cordon.as_ref();
+        let is_in_cordon = cordon.is_some_and(|cordon| cordon.nodes.contains(label));
+        if !is_in_cordon {
+            return false;
+        }
+
+        let node = self.nodes.all().get(label);
+        node.is_some_and(|node| self.is_expected_back(node))
+    }
+
+    /// Returns whether a node may be down because of a planned restart.
+    pub(crate) fn is_excused(&self, record: &NodeRecord, now: Now) -> bool {
+        self.fleet
+            .managed_of(record)
+            .and_then(|managed| self.feature_requests.excused_until(&managed.record.label))
+            .is_some_and(|until| now < until)
+    }
+
+    /// Returns the liveness of every registered node, and of every managed instance that has not
+    /// registered yet. Silent nodes that are gone for good are left out, so that they appear in no
+    /// status, metric or alert.
     pub fn verdicts(&self, now: Now) -> Verdicts {
-        let reached = self.reached(now);
-        let judge = |facts: &LivenessEvidence| {
+        let last_reached = self.reached(now);
+        let judge = |evidence: &LivenessEvidence| {
             liveness::judge(
-                facts,
+                evidence,
                 now,
                 self.rules.timings.unhealthy_after,
                 self.rules.timings.peer_word,
             )
         };
         let mut verdicts = BTreeMap::new();
+
         for (label, node) in self.nodes.all() {
-            let facts = LivenessEvidence {
+            let verdict = judge(&LivenessEvidence {
                 superseded: node.record.superseded_by.clone(),
-                runtime: self.runtime_fact(&node.record),
+                runtime: self.runtime_status(&node.record),
                 heard: node.live.heard,
                 beat: node.live.beat.is_some(),
                 hung: node.is_hung(),
                 syncing: node
-                    .live
-                    .beat
-                    .as_ref()
-                    .is_some_and(|(_, beat)| beat.syncing),
-                reached: reached.get(&node.record.public_key).copied(),
-            };
-            let verdict = judge(&facts);
+                    .last_heartbeat()
+                    .is_some_and(|heartbeat| heartbeat.syncing),
+                reached: last_reached.get(&node.record.public_key).copied(),
+            });
+
             let is_silent = matches!(verdict.state, NodeState::Failed | NodeState::Stopped)
                 || verdict.reason == Some(Reason::NotHeardYet);
-            if !is_silent || !self.has_departed(&node.record) {
-                verdicts.insert(label.clone(), verdict);
+            if is_silent && self.has_departed(&node.record) {
+                continue;
             }
+            verdicts.insert(label.clone(), verdict);
         }
+
         for (label, managed) in self.fleet.managed() {
-            if self.nodes.node_run_by(label).is_none() && !self.nodes.all().contains_key(label) {
-                let facts = LivenessEvidence {
-                    superseded: None,
-                    runtime: managed.fact(),
-                    heard: None,
-                    beat: false,
-                    syncing: false,
-                    hung: false,
-                    reached: None,
-                };
-                verdicts.insert(label.clone(), judge(&facts));
+            let has_registered =
+                self.nodes.node_run_by(label).is_some() || self.nodes.all().contains_key(label);
+            if has_registered {
+                continue;
             }
+
+            let verdict = judge(&LivenessEvidence {
+                superseded: None,
+                runtime: managed.fact(),
+                heard: None,
+                beat: false,
+                syncing: false,
+                hung: false,
+                reached: None,
+            });
+            verdicts.insert(label.clone(), verdict);
         }
+
         verdicts
     }
 
-    /// Returns the role of a node.
+    /// Returns the role of a node. Before the genesis, all nodes but observers count as validators.
     pub fn role(&self, record: &NodeRecord) -> Role {
-        match self.membership.chain() {
-            _ if record.observer => Role::Observer,
-            Some(chain) if !chain.validators.contains(&record.public_key) => {
-                let level = |node: &Node| node.live.caught_up_since.is_some();
-                let is_idle = self.fleet.surplus().contains_key(&record.label)
-                    || self.feature_requests.spares.contains(&record.label)
-                    || (self.is_cordoned(&record.label) && self.may_validate(record))
-                    || self.is_endorsed(&record.as_member());
-                if is_idle && self.nodes.all().get(&record.label).is_some_and(level) {
-                    Role::Standby
-                } else {
-                    Role::Learner
-                }
-            }
-            _ => Role::Validator,
+        if record.observer {
+            return Role::Observer;
+        }
+        let chain = self.membership.chain();
+        if chain.is_none_or(|chain| chain.validators.contains(&record.public_key)) {
+            return Role::Validator;
+        }
+
+        let is_in_reserve = self.fleet.surplus().contains_key(&record.label)
+            || self.feature_requests.spares.contains(&record.label)
+            || (self.is_cordoned(&record.label) && self.may_validate(record))
+            || self.is_endorsed(&record.as_member());
+        let is_caught_up = self
+            .nodes
+            .all()
+            .get(&record.label)
+            .is_some_and(|node| node.live.caught_up_since.is_some());
+        if is_in_reserve && is_caught_up {
+            Role::Standby
+        } else {
+            Role::Learner
         }
     }
 
-    /// Returns what a node fails together with: its zone, or else, where all nodes are started by hand, its host.
+    /// Returns a node's failure domain, which is its zone. If it has none and all nodes are started
+    /// by hand, its host serves as the zone.
     pub(crate) fn failure_domain(&self, record: &NodeRecord) -> Option<Zone> {
-        let zone = self.zone_of(record).cloned();
-        if zone.is_some() || self.fleet.runs_nodes() || record.instance.is_some() {
-            return zone;
+        if let Some(zone) = self.zone_of(record) {
+            return Some(zone.clone());
         }
+        if self.fleet.runs_nodes() || record.instance.is_some() {
+            return None;
+        }
+
         let is_loopback = |host: &str| {
             host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
         };
         let host = record.hosts().find(|host| !is_loopback(host))?;
+
+        // A zone's name cannot contain the colons of an IPv6 address.
         host.replace(':', "-").parse().ok()
     }
 
-    /// Returns the zone of a node: what its runtime says, or else what it says itself.
+    /// Returns the zone of a node: the one that its runtime reports, or else the one it registered.
     pub fn zone_of<'a>(&'a self, record: &'a NodeRecord) -> Option<&'a Zone> {
         let managed = self.fleet.managed_of(record);
         managed.and_then(Managed::zone).or(record.zone.as_ref())

@@ -121,7 +121,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
     #[test]
-    fn whatever_happens_the_rules_hold_and_it_heals(
+    fn under_random_faults_the_planners_rules_hold_and_the_cluster_heals(
         n in 1..=7u64,
         given in any::<bool>(),
         spares in prop_oneof![Just(0), 1..=2usize],
@@ -165,7 +165,7 @@ proptest! {
     }
 
     #[test]
-    fn one_failure_is_given_one_replacement(n in 4..=9u64, victim in 0..9usize, how in 0..3u8) {
+    fn one_failed_validator_gets_exactly_one_replacement(n in 4..=9u64, victim in 0..9usize, how in 0..3u8) {
         let mut world = World::new(n, 10, true);
         let event = match how {
             0 => Event::Stop(victim % n as usize),
@@ -185,7 +185,7 @@ proptest! {
 }
 
 #[test]
-fn everything_stopped_spawns_nothing() {
+fn no_replacement_is_spawned_when_all_validators_are_stopped() {
     let mut world = World::new(4, 10, true);
     for place in 0..4 {
         happen(&mut world, &Event::Stop(place)).unwrap();
@@ -196,7 +196,7 @@ fn everything_stopped_spawns_nothing() {
 }
 
 #[test]
-fn a_standby_that_is_there_is_used_before_another_is_spawned() {
+fn an_existing_standby_is_used_instead_of_spawning_a_new_node() {
     let mut world = World::new(4, 10, true);
     happen(&mut world, &Event::Stop(1)).unwrap();
     happen(&mut world, &Event::Wait(40)).unwrap();
@@ -217,7 +217,7 @@ fn a_standby_that_is_there_is_used_before_another_is_spawned() {
 
 /// The validator may crash again, and then another node would be added in place of the one that was removed.
 #[test]
-fn a_node_to_spare_stays_while_a_validator_is_started_again() {
+fn a_surplus_node_is_kept_while_a_crashed_validator_is_being_restarted() {
     let mut world = World::new(5, 10, false);
     world.set.pop();
     world.target = 4;
@@ -232,7 +232,7 @@ fn a_node_to_spare_stays_while_a_validator_is_started_again() {
 }
 
 #[test]
-fn a_lost_quorum_signs_nothing_and_readies_replacements() {
+fn without_a_quorum_replacements_are_spawned_but_no_change_is_signed() {
     let mut world = World::new(4, 10, true);
     happen(&mut world, &Event::Stop(1)).unwrap();
     happen(&mut world, &Event::Stop(2)).unwrap();
@@ -259,7 +259,7 @@ fn a_lost_quorum_signs_nothing_and_readies_replacements() {
 }
 
 #[test]
-fn no_change_is_signed_on_old_news() {
+fn no_change_is_proposed_unless_a_quorum_of_validators_was_seen_recently() {
     let mut world = World::new(4, 10, true);
     happen(&mut world, &Event::Stop(3)).unwrap();
     while !matches!(world.observe().kernel.candidates.first(), Some(one) if one.stage == CandidateStage::Ready)
@@ -290,7 +290,7 @@ fn no_change_is_signed_on_old_news() {
 
 /// It may vote with the next block.
 #[test]
-fn an_upgrade_stops_no_chain_by_a_validator_that_is_a_block_behind() {
+fn an_upgrade_does_not_restart_a_briefly_lagging_validator_that_the_quorum_needs() {
     for (n, catches_up, restarts) in [(2, false, true), (2, true, false), (4, true, true)] {
         let world = World::new(n, 10, true);
         let mut observed = world.observe();
@@ -333,7 +333,7 @@ fn nothing_is_removed_before_a_recovered_epoch_has_a_block() {
 
 /// The new validators are as many as the old ones, and the draft may name any node that has caught up.
 #[test]
-fn a_recovery_has_its_replacements_although_fewer_validators_are_wanted() {
+fn a_recovery_spawns_and_keeps_replacements_even_while_scaling_down() {
     let mut world = World::new(3, 10, true);
     world.target = 2;
     happen(&mut world, &Event::Stop(1)).unwrap();
@@ -371,7 +371,7 @@ fn a_recovery_has_its_replacements_although_fewer_validators_are_wanted() {
 }
 
 #[test]
-fn scaling_goes_one_by_one_and_keeps_the_leader() {
+fn scaling_changes_one_validator_at_a_time_and_keeps_the_leader() {
     let mut world = World::new(4, 10, true);
     for target in [5, 7, 4] {
         happen(&mut world, &Event::Scale(target)).unwrap();
@@ -388,7 +388,7 @@ fn scaling_goes_one_by_one_and_keeps_the_leader() {
 }
 
 #[test]
-fn a_raise_waits_until_nobody_is_failed() {
+fn scaling_up_waits_until_no_validator_is_failed() {
     let mut world = World::new(4, 10, true);
     world.broken = true;
     happen(&mut world, &Event::Stop(1)).unwrap();
@@ -404,7 +404,7 @@ fn a_raise_waits_until_nobody_is_failed() {
 }
 
 #[test]
-fn leaving_is_refused_with_the_numbers() {
+fn a_departure_is_refused_below_the_minimum_size_or_without_a_voting_quorum() {
     let world = World::new(4, 10, true);
     let mut observed = world.observe();
     assert_eq!(may_leave(&observed.kernel, &NodeId::numbered(2)), Ok(()));
@@ -459,7 +459,7 @@ fn a_recovery_gets_a_node_for_each_vacant_seat_of_a_locked_record() {
 }
 
 #[test]
-fn a_candidate_is_no_surplus_while_a_restarted_registry_has_not_heard_a_validator() {
+fn no_candidate_is_surplus_until_every_validator_has_reported_to_a_restarted_registry() {
     let mut world = World::new(4, 10, false);
     world.nodes.insert(5, world.nodes[&1].clone());
     let mut observed = world.observe().kernel;

@@ -1,4 +1,4 @@
-//! Who asked the registry for what.
+//! The audit record of an administrative call: who made it, and what it requested.
 
 use std::fmt;
 
@@ -9,14 +9,14 @@ use serde::Serialize;
 pub struct AdminCall {
     /// The name of the admin token, or `local` on a control socket.
     pub actor: String,
-    /// The user on the control socket.
+    /// The Unix user ID of the caller, if the call came over a control socket.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uid: Option<u32>,
     /// The HTTP method.
     pub method: String,
     /// The path, without the query.
     pub path: String,
-    /// The start of the body.
+    /// The first part of the request's body.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub body: Option<String>,
 }

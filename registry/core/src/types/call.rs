@@ -4,12 +4,12 @@ use axolotl_common::{PublicKey, genesis::GenesisError, registry_api::RefusalProo
 
 use super::refusal::CallRefusal;
 
-/// Signer and counter of a request. The signature was checked.
+/// The sender of a request whose signature has been verified.
 #[derive(Clone, Copy, Debug)]
 pub struct Signed {
-    /// The signer.
+    /// The key that signed the request.
     pub key: PublicKey,
-    /// Counter of the request.
+    /// The signed counter of the request, by which replays are detected.
     pub counter: u64,
 }
 
@@ -27,7 +27,7 @@ pub enum CallError {
         /// The authority's signature over the refusal.
         proof: Box<RefusalProof>,
     },
-    /// The genesis that was built is invalid: a fault of this program, after which it ends.
+    /// The registry has built an invalid genesis. That is a bug, and the registry exits.
     #[error("the generated genesis: {0}")]
     Genesis(#[from] GenesisError),
 }

@@ -1,4 +1,4 @@
-//! Occurrences and decisions: each becomes an event of `GET /events`.
+//! The events that the registry logs and publishes at `GET /events`.
 
 mod scaled;
 
@@ -29,7 +29,7 @@ use crate::features::{
     upgrades::types::UpgradeEvent,
 };
 
-/// An occurrence or a decision.
+/// Something that happened in the cluster, or that the registry or an operator decided.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
@@ -40,16 +40,16 @@ pub enum ClusterEvent {
         start: u64,
         /// The chain.
         chain_id: ChainId,
-        /// Nodes on record.
+        /// Number of registered nodes.
         nodes: usize,
     },
     /// The registry started, and the genesis is not formed.
     StartedForming {
         /// Counter of the start.
         start: u64,
-        /// Validators of the genesis.
+        /// Number of validators that the genesis needs.
         wanted: usize,
-        /// Nodes on record.
+        /// Number of registered nodes.
         nodes: usize,
     },
     /// The registry started on an empty store although a chain exists.
@@ -59,7 +59,7 @@ pub enum ClusterEvent {
         /// Hash of the chain's genesis document.
         genesis: Hash,
     },
-    /// A node showed a genesis although the store has none.
+    /// A node reported a genesis although the store has none.
     StoreLost {
         /// The node's libp2p peer id.
         peer_id: String,
@@ -80,6 +80,7 @@ pub enum ClusterEvent {
         /// Number of starts of its data directory.
         incarnation: u64,
         /// How the label of the node was chosen.
+        #[serde(rename = "welcome")]
         welcome: LabelOrigin,
     },
     /// The genesis was formed.
@@ -91,7 +92,7 @@ pub enum ClusterEvent {
         /// Its validators.
         validators: Vec<NodeId>,
     },
-    /// A node reports in time.
+    /// A node has become healthy.
     Healthy {
         /// Label of the node.
         node: NodeId,
@@ -103,11 +104,11 @@ pub enum ClusterEvent {
         /// Why the node counts as failed.
         why: Reason,
     },
-    /// The registry does not hear a node that its peers reach.
+    /// The registry receives no heartbeats from a node, but the node's peers reach it.
     Unreachable {
         /// Label of the node.
         node: NodeId,
-        /// Last sign of the node.
+        /// How long ago the last heartbeat arrived.
         why: Reason,
     },
     /// The votes of a validator do not reach the others.
@@ -133,7 +134,7 @@ pub enum ClusterEvent {
     IncidentDetected {
         /// The validator that failed; absent if the quorum is lost.
         node: Option<NodeId>,
-        /// That event.
+        /// The earlier event.
         cause: Notice,
     },
     /// A node that started during an incident has caught up with the chain.
@@ -141,24 +142,24 @@ pub enum ClusterEvent {
         /// Label of the node.
         node: NodeId,
     },
-    /// A validator that failed, or its successor, votes.
+    /// A validator that had failed, or its successor, has started to vote.
     StartedVoting {
         /// Label of the node.
         node: NodeId,
     },
     /// The other validators have reported how an incident affected clients.
     IncidentMeasured {
-        /// Number of the event that opened the incident.
+        /// ID of the event that opened the incident.
         incident: u64,
         /// Longest time without a new block while transactions were pending; absent if none were.
         longest_wait_ms: Option<u32>,
     },
-    /// Another node leads.
+    /// Another validator has become the leader.
     Leads {
         /// Label of the node.
         node: NodeId,
     },
-    /// One more node is added.
+    /// The registry has decided to add a node.
     NodeAdded {
         /// Label of the node.
         node: NodeId,
@@ -179,7 +180,7 @@ pub enum ClusterEvent {
         /// Process or container of the node.
         runtime: RuntimeInfo,
     },
-    /// Somebody started a node that was stopped on purpose.
+    /// A person started a node that had been stopped on purpose.
     StartedByHand {
         /// Label of the node.
         node: NodeId,
@@ -197,7 +198,7 @@ pub enum ClusterEvent {
         /// Crashes in a row.
         crashes: u32,
     },
-    /// Somebody stopped a node.
+    /// A person stopped a node.
     Stopped {
         /// Label of the node.
         node: NodeId,
@@ -209,7 +210,7 @@ pub enum ClusterEvent {
         /// Label of the node.
         node: NodeId,
     },
-    /// A node that left the validators by the operator's decision is stopped.
+    /// A node that the operator drained or deleted has stopped.
     TakenOut {
         /// Label of the node.
         node: NodeId,
@@ -230,7 +231,7 @@ pub enum ClusterEvent {
     EpochSigned {
         /// The epoch.
         epoch: Epoch,
-        /// The change of the validators.
+        /// What the record changes.
         why: SeatChange,
     },
     /// An epoch is in force.
@@ -242,12 +243,12 @@ pub enum ClusterEvent {
         /// Quorum of these validators.
         quorum: usize,
     },
-    /// No block carried a record in time.
+    /// A signed record expired before a block included it.
     EpochVoid {
         /// The epoch.
         epoch: Epoch,
     },
-    /// Somebody reported that no block comes although there is work.
+    /// A node or an operator reported that the chain is stalled although it has work to do.
     NoBlocks {
         /// The reporter; absent when an operator reports.
         node: Option<NodeId>,
@@ -266,28 +267,28 @@ pub enum ClusterEvent {
     },
     /// The operator changed the desired number of validators.
     Scaled {
-        /// Validators now.
+        /// Current number of validators.
         have: usize,
         /// Desired number of validators.
         wanted: usize,
-        /// Validators that do not vote: the number is not raised before they vote or are replaced.
+        /// Validators that do not vote. The set does not grow until they vote or are replaced.
         failed: Vec<NodeId>,
-        /// Time for which validators hold back each change that the offline keys have not approved, seconds.
+        /// Seconds for which validators delay each change that the offline keys have not approved.
         delay_s: u64,
     },
-    /// The operator removes a node.
+    /// The operator drains or deletes a node.
     Leaving {
         /// Label of the node.
         node: NodeId,
         /// Whether the node is drained or deleted.
         how: Leaving,
-        /// Whether the node votes, or is about to.
+        /// Whether the node is a validator, or is about to become one.
         votes: bool,
         /// First and last block whose state only this node holds.
         #[serde(skip_serializing_if = "Option::is_none")]
         unique_state: Option<[Height; 2]>,
     },
-    /// An operator kills a node, to see the network heal.
+    /// An operator has a node killed, to simulate a crash.
     KillRequested {
         /// Label of the node.
         node: NodeId,
@@ -330,7 +331,7 @@ pub enum ClusterEvent {
     },
     /// An administrative call arrived; it may still be refused.
     AdminCall(AdminCall),
-    /// The operator stops everything.
+    /// The operator shuts down all managed nodes.
     ShuttingDown {
         /// Nodes to be stopped, in this order.
         stopping: Vec<NodeId>,
@@ -344,16 +345,16 @@ pub enum ClusterEvent {
     BlocksStopped {
         /// The epoch in force.
         epoch: Epoch,
-        /// The last block.
+        /// Height of the last block.
         height: Height,
-        /// Its age.
+        /// Age of the last block.
         seconds: u64,
     },
-    /// A halt is over.
+    /// The chain produces blocks again after a halt.
     BlocksResumed {
-        /// The head.
+        /// Height of the newest block.
         height: Height,
-        /// Its duration.
+        /// Duration of the halt.
         seconds: u64,
     },
     /// The runtime can start nodes again.
@@ -368,15 +369,15 @@ pub enum ClusterEvent {
         /// Label of the node.
         node: NodeId,
     },
-    /// Something happened to the data of a removed node, which provides the code.
+    /// Something happened to the data of a removed node. The inner event provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
     Data(DataStep),
-    /// A node is to keep every block, or gets a larger volume.
+    /// A decision about disk space or lost blocks was made. The inner event provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
     Disk(DiskEvent),
-    /// Another number of observers is wanted.
+    /// The desired number of observers has changed. The inner event provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
     Observers(ObserverEvent),
@@ -392,14 +393,14 @@ pub enum ClusterEvent {
     #[serde(untagged)]
     #[strum(transparent)]
     Recovery(Milestone),
-    /// Something is not done yet. The reason provides the code.
+    /// The registry has started to wait for something. The reason provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
     Waiting(Waiting),
 }
 
 impl ClusterEvent {
-    /// Returns the kind of the event.
+    /// Returns the broad category of the event.
     pub fn kind(&self) -> EventKind {
         match self {
             Self::Started { .. }
@@ -586,8 +587,8 @@ impl fmt::Display for ClusterEvent {
             Self::Registered {
                 node,
                 incarnation,
-                welcome,
-            } => write!(f, "{node} registered (start {incarnation}): {welcome}"),
+                welcome: label_origin,
+            } => write!(f, "{node} registered (start {incarnation}): {label_origin}"),
             Self::GenesisFormed {
                 chain_id,
                 genesis,
@@ -686,14 +687,17 @@ impl fmt::Display for ClusterEvent {
                 votes,
                 unique_state,
             } => {
-                match votes {
-                    true => write!(f, "{node} will leave the validator set and then stop; ")?,
-                    false => write!(f, "stopping {node}; ")?,
+                if *votes {
+                    write!(f, "{node} will leave the validator set and then stop; ")?;
+                } else {
+                    write!(f, "stopping {node}; ")?;
                 }
+
                 f.write_str(match how {
                     Leaving::Drain => "its data is kept",
                     Leaving::Delete => "its data is deleted if a registry created it",
                 })?;
+
                 match unique_state {
                     Some([first, last]) => write!(
                         f,

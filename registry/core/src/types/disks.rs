@@ -1,4 +1,4 @@
-//! The growth of disks, volumes that run short, and the events about them.
+//! Disk space: how fast it is used up, which volumes should be expanded, and the related events.
 
 use std::fmt;
 
@@ -6,29 +6,33 @@ use axolotl_common::{BlockRanges, NodeId};
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 
-/// Rates of growth, bytes a day.
+/// How fast a node's disk fills up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Growth {
-    /// Of everything on the node's disk.
+    /// Growth of everything on the node's disk, in bytes per day.
+    #[serde(rename = "disk")]
     pub disk: u64,
-    /// Of the node's data.
+    /// Growth of the node's own data, in bytes per day.
+    #[serde(rename = "data")]
     pub data: u64,
 }
 
 impl Growth {
-    /// Whether a rate differs by more than a quarter from that of `stored`, which is worth a write.
+    /// Returns whether either rate differs from the stored one by more than a quarter. A smaller
+    /// change is not worth a write to the store.
     pub(crate) fn differs_from(self, stored: Self) -> bool {
         let differs = |new: u64, old: u64| new.abs_diff(old) > old / 4;
         differs(self.disk, stored.disk) || differs(self.data, stored.data)
     }
 }
 
-/// A volume that the runtime should expand if it can.
+/// A volume that is running out of space, and that the runtime should expand if it can.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShortVolume {
     /// Label under which the runtime runs the node.
     pub node: NodeId,
-    /// Size of the file system as the node sees it, bytes; `None` if the node has exited because it is full.
+    /// Size of the file system as the node sees it, in bytes. `None` if the node has exited because
+    /// the file system is full.
     pub size: Option<u64>,
 }
 
@@ -37,7 +41,7 @@ pub struct ShortVolume {
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum DiskEvent {
-    /// A node is to keep every block.
+    /// A node was designated as a full copy, which keeps every block so that others may prune.
     FullCopyDesignated {
         /// Label of the node.
         node: NodeId,
@@ -49,9 +53,9 @@ pub enum DiskEvent {
         /// The requested size, MiB.
         mib: u64,
     },
-    /// An operator gave up blocks that no running node holds.
+    /// An operator accepted the loss of blocks that no running node holds.
     HistoryLossAccepted {
-        /// The blocks.
+        /// The lost blocks.
         blocks: BlockRanges,
     },
 }

@@ -1,4 +1,4 @@
-//! The outcome of an input: effects in the order in which they are performed, then an answer.
+//! The outcome of an input: the effects that the shell must perform in order, and then an answer.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -7,7 +7,7 @@ use axolotl_common::registry_api::{Coded, Event, NodeState};
 use super::{cluster_event::ClusterEvent, stored::Write, text::rfc3339};
 use crate::Now;
 
-/// Both clocks at one moment.
+/// The readings of the monotonic clock and the wall clock at one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment {
     /// Time since the start of this process, on the monotonic clock.
@@ -16,7 +16,7 @@ pub struct Moment {
     pub wall_ms: u64,
 }
 
-/// Events that are counted for metrics.
+/// An event that is recorded in the metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Count {
     /// A heartbeat was accepted.
@@ -32,67 +32,68 @@ pub enum Count {
 /// One effect for the shell to perform.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// Make this write durable. No later effect is performed before; if the write fails, no later effect is
-    /// performed at all, and the registry ends.
+    /// Make this write durable before performing any later effect. If the write fails, no later
+    /// effect is performed, and the registry exits.
     Persist(Write),
-    /// Store and publish an event. It is synced with the next write.
+    /// Store and publish an event. It is synced to disk with the next write.
     Event(Event),
-    /// Wake the control streams: there may be something to send.
+    /// Wake the control streams to the nodes, because there may be something to send.
     NotifyStreams,
-    /// Wake the reconciler: it asks for a new plan.
+    /// Wake the reconciler, so that it asks for a new plan.
     Replan,
     /// Take the next step of the recovery now.
     Recover,
-    /// Take a turn at this time at the latest, since the state of a node changes then without any input.
+    /// Call the core again by this time, at which the state of a node changes without any input.
+    /// `None` means that there is no such deadline.
     WakeAt(Option<Now>),
-    /// Number of nodes in each state.
+    /// Publish the number of nodes in each state.
     States(BTreeMap<NodeState, usize>),
-    /// Increment a counter.
+    /// Record an event in the metrics.
     Count(Count),
 }
 
-/// The outcome of an input. The answer may leave the process once the effects are performed.
+/// The outcome of an input. The answer may leave the process only after the effects are performed.
 #[derive(Clone, Debug)]
 #[must_use = "effects are to be performed, whatever the answer is"]
 pub struct Outcome<T> {
     /// Effects, to be performed in this order.
     pub effects: Vec<Effect>,
-    /// For the caller that gave the input.
+    /// The answer for the caller that gave the input.
     pub answer: T,
 }
 
-/// Collects the effects of one turn.
+/// Collects the effects of one turn, which is the handling of one input.
 #[derive(Debug)]
 pub(crate) struct Output {
     /// Time of the turn.
     pub(crate) at: Moment,
-    next_number: u64,
+    next_event_id: u64,
     effects: Vec<Effect>,
 }
 
 impl Output {
-    /// Starts a turn. `next_number` is the first number that no event has.
-    pub(crate) fn new(at: Moment, next_number: u64) -> Self {
+    /// Starts a turn whose first event gets the ID `next_event_id`.
+    pub(crate) fn new(at: Moment, next_event_id: u64) -> Self {
         Self {
             at,
-            next_number,
+            next_event_id,
             effects: Vec::new(),
         }
     }
 
-    /// Returns the effects, and the first number that is still free.
+    /// Ends the turn. Returns its effects, and the ID for the first event of the next turn.
     pub(crate) fn finish(self) -> (Vec<Effect>, u64) {
-        (self.effects, self.next_number)
+        (self.effects, self.next_event_id)
     }
 
-    /// Returns the number of the next event.
+    /// Allocates the ID for an event.
     pub(crate) fn number(&mut self) -> u64 {
-        let number = self.next_number;
-        self.next_number += 1;
-        number
+        let id = self.next_event_id;
+        self.next_event_id += 1;
+        id
     }
 
-    /// Returns the events of this turn so far.
+    /// Returns the events that this turn has emitted so far.
     pub(crate) fn events(&self) -> impl Iterator<Item = &Event> {
         self.effects.iter().filter_map(|effect| match effect {
             Effect::Event(event) => Some(event),
@@ -109,17 +110,17 @@ impl Output {
     }
 
     /// Emits an event about something that happened or was decided.
-    pub(crate) fn event(&mut self, what: &ClusterEvent) {
-        let event = Event {
+    pub(crate) fn event(&mut self, event: &ClusterEvent) {
+        let log_entry = Event {
             id: self.number(),
             time: rfc3339(self.at.wall_ms),
-            kind: what.kind(),
-            node: what.node().cloned(),
-            actor: what.actor().map(str::to_owned),
-            code: what.code().to_owned(),
-            data: what.data(),
-            message: what.to_string(),
+            kind: event.kind(),
+            node: event.node().cloned(),
+            actor: event.actor().map(str::to_owned),
+            code: event.code().to_owned(),
+            data: event.data(),
+            message: event.to_string(),
         };
-        self.push(Effect::Event(event));
+        self.push(Effect::Event(log_entry));
     }
 }

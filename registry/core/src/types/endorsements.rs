@@ -1,5 +1,8 @@
-//! What the owners of the seats have signed about their nodes. The registry only collects these signatures: validators verify them
-//! again in the record that uses one.
+//! What the owners of the seats have signed about their nodes.
+//!
+//! An *endorsement* lets a node take one of its owner's seats, and a *revocation* withdraws that
+//! right for good. The registry only collects these signatures. Validators verify each one again in
+//! the epoch record that uses it.
 
 use std::collections::BTreeMap;
 
@@ -9,35 +12,40 @@ use axolotl_common::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Endorsements of one owner that are kept beyond two for each of its seats. All of them are one value in the store, which then
-/// stays below a third of the 1.5 MiB that etcd takes.
+/// The registry keeps two endorsements for each seat of an owner, and this many more. All
+/// endorsements are one value in the store, which this limit keeps below a third of the 1.5 MiB
+/// that etcd accepts.
 pub const EXTRA_ENDORSEMENTS: usize = 16;
 
-/// Verified endorsements, and the revocations that no record in force may hold yet.
+/// The verified endorsements, and the revocations that may not yet be in the record in force.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endorsements {
-    /// By node key: a node is the spare of one owner.
+    /// The endorsement of each node, by the node's key. Only one owner can endorse a node.
     pub endorsed: BTreeMap<PublicKey, Endorsement>,
-    /// In the order of their arrival.
+    /// The revocations, in the order of their arrival.
     pub revoked: Vec<Revocation>,
 }
 
 impl Endorsements {
-    /// Whether an owner has revoked a node, in a record or here.
+    /// Returns whether `owner` has revoked a node, even if no record lists that revocation yet.
     pub(crate) fn is_revoked(&self, owner: &Owner, node: &PublicKey) -> bool {
-        owner.has_revoked(node) || self.unrecorded(owner).any(|revoked| revoked.node == *node)
+        owner.has_revoked(node)
+            || self
+                .unrecorded(owner)
+                .any(|revocation| revocation.node == *node)
     }
 
-    /// Returns the revocations that an owner's entry in a record lacks.
+    /// Returns the owner's revocations that are missing from `owner`, its entry in a record.
     pub(crate) fn unrecorded<'a>(
         &'a self,
         owner: &'a Owner,
     ) -> impl Iterator<Item = &'a Revocation> {
-        let all = self.revoked.iter();
-        all.filter(|revoked| revoked.owner == owner.key && !owner.has_revoked(&revoked.node))
+        self.revoked.iter().filter(|revocation| {
+            revocation.owner == owner.key && !owner.has_revoked(&revocation.node)
+        })
     }
 
-    /// Returns the owner whose seat a node may take.
+    /// Returns the current owner who has endorsed this node with its volume, and not revoked it.
     pub(crate) fn endorser<'a>(
         &self,
         ownership: &'a Ownership,
@@ -50,35 +58,44 @@ impl Endorsements {
         is_valid.then_some(owner)
     }
 
-    /// Returns the tenure of a node that gains a seat; validators refuse one without an endorsement.
+    /// Returns the tenure with which a node gains a seat, which carries its endorsement. Without an
+    /// endorsement the tenure is [`Tenure::Held`], which validators refuse for a new holder.
     pub(crate) fn tenure(&self, node: &Member) -> Tenure {
-        let endorsement = self.endorsed.get(&node.public_key);
-        endorsement.map_or(Tenure::Held, |endorsement| {
-            Tenure::Endorsed(endorsement.signature)
-        })
+        match self.endorsed.get(&node.public_key) {
+            Some(endorsement) => Tenure::Endorsed(endorsement.signature),
+            None => Tenure::Held,
+        }
     }
 
-    /// Returns the ownership of a record in which `members` take the seats of `old`, position by position, with every
-    /// revocation. `None` on a chain without owners.
+    /// Returns the ownership for a record in which `members` take the seats of `old_set`, position
+    /// by position. It includes every known revocation. Returns `None` on a chain without owners.
     pub(crate) fn successor(
         &self,
-        old: &ValidatorSet,
+        old_set: &ValidatorSet,
         members: &[Member],
     ) -> Option<Box<Ownership>> {
-        let mut next = old.ownership()?.for_next_epoch();
-        for owner in &mut next.owners {
+        let mut ownership = old_set.ownership()?.for_next_epoch();
+
+        for owner in &mut ownership.owners {
             let unrecorded: Vec<Revocation> = self.unrecorded(owner).copied().collect();
             owner.revoked.extend(unrecorded);
         }
-        let holders = old.members().iter().zip(members).enumerate();
-        for (seat, (position, (before, after))) in next.seats.iter_mut().zip(holders) {
-            if before != after {
-                seat.tenure = match *after == placeholder(&old.record_hash(), position) {
-                    true => Tenure::Vacant,
-                    false => self.tenure(after),
-                };
+
+        // A seat whose holder changes either becomes vacant or needs the new holder's endorsement.
+        let holders = old_set.members().iter().zip(members).enumerate();
+        for (seat, (position, (old_holder, new_holder))) in ownership.seats.iter_mut().zip(holders)
+        {
+            if old_holder == new_holder {
+                continue;
             }
+            let is_vacant = *new_holder == placeholder(&old_set.record_hash(), position);
+            seat.tenure = if is_vacant {
+                Tenure::Vacant
+            } else {
+                self.tenure(new_holder)
+            };
         }
-        Some(Box::new(next))
+
+        Some(Box::new(ownership))
     }
 }

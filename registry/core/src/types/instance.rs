@@ -1,4 +1,7 @@
-//! Instances of nodes that a runtime runs, and what the registry wants of them.
+//! The types that the core and a runtime exchange: instances, commands and reported changes.
+//!
+//! An *instance* is a process, container or pod that runs a node. Each start of a managed node has
+//! the next *generation* number. The runtime identifies an instance by an opaque *token*.
 
 use std::fmt;
 
@@ -12,26 +15,28 @@ use strum::{IntoStaticStr, VariantNames};
 use super::reason::{Removal, Stop};
 use crate::Now;
 
-/// Who made an instance.
+/// What created an instance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InstanceOrigin {
-    /// A registry: it may be removed with its data.
+    /// A registry created the instance, and so may remove it with its data.
     #[default]
     Registry,
-    /// Another tool, such as a compose file: the instance is watched and started again, never removed.
+    /// Another tool, such as Docker Compose, created the instance. The registry watches and
+    /// restarts it, but never removes it.
+    #[serde(rename = "Given")]
     Given,
 }
 
-/// A machine, where a runtime uses several.
+/// One of several machines on which a runtime runs nodes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Machine {
-    /// Name or address, by which the runtime finds it.
+    /// The name or address by which the runtime finds the machine.
     pub name: String,
     /// Zone, if it is known.
     pub zone: Option<Zone>,
 }
 
-/// A process or container that runs a node: enough to find and to stop it again.
+/// A process or container that runs a node, with all that is needed to find and stop it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instance {
     /// Label of the node.
@@ -40,7 +45,7 @@ pub struct Instance {
     pub generation: u64,
     /// Description for people.
     pub info: RuntimeInfo,
-    /// Identifies the instance to its runtime; all others only compare the token.
+    /// Identifies the instance to its runtime. All other code only compares tokens for equality.
     pub token: String,
     /// JSON-RPC URL of the node as the host reaches it, where the runtime knows it.
     #[serde(default)]
@@ -50,38 +55,40 @@ pub struct Instance {
     pub machine: Option<Machine>,
 }
 
-/// A node that the registry starts and stops: the durable part.
+/// The stored part of a managed node, which the registry starts and stops.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManagedRecord {
-    /// Label.
+    /// The label under which the runtime runs the node.
     pub label: NodeId,
-    /// Number of the node.
+    /// The number in that label.
     pub number: u64,
-    /// Whether the node is to be first in the genesis.
+    /// Whether the node is to be the first validator in the genesis.
     pub leader: bool,
     /// Whether the registry started the node as an observer.
     #[serde(default)]
     pub observer: bool,
-    /// Whether the node is started as an archive, because it replaces one.
+    /// Whether the node is started as an archive node, because it replaces one.
     #[serde(default)]
     pub archive: bool,
-    /// Who made the node.
+    /// What created the node.
     #[serde(default)]
     pub origin: InstanceOrigin,
-    /// Number of start attempts; stored before each one.
+    /// The number of attempts to start the node. It is stored before each attempt.
     pub generation: u64,
-    /// How the node was stopped on purpose, if it was: then it is not started again.
+    /// Set if the node was stopped on purpose. The registry then does not restart it.
     pub stopped: Option<Stop>,
-    /// Why the node is being removed, if it is; stored before anything is removed.
+    /// Set, with the reason, if the node is being removed. It is stored before the removal starts.
     #[serde(default)]
     pub removing: Option<Removal>,
     /// The running instance, or the last one.
     pub instance: Option<Instance>,
-    /// The release of the last start; `None`: the one of the settings. Stored before each start.
+    /// The release with which the node was last started, stored before each start. `None` means the
+    /// release in the registry's settings.
     #[serde(default)]
     pub release: Option<String>,
-    /// Token of an instance whose stop was ordered; stored before the call. That of a paused predecessor may come at any time, and
-    /// must not pass for a person's stop.
+    /// The token of an instance that a registry has decided to stop, stored before the runtime is
+    /// called. A replica that was paused may make that call long after another has replaced it, and
+    /// the resulting exit must not be mistaken for a manual stop.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_ordered: Option<String>,
 }
@@ -105,20 +112,25 @@ impl ManagedRecord {
         }
     }
 
-    /// Whether a stop was ordered for the instance on record.
+    /// Returns whether a stop was ordered for the instance on record.
     pub(crate) fn awaits_stop(&self) -> bool {
-        let instance = self.instance.as_ref();
-        instance.is_some_and(|instance| self.stop_ordered.as_ref() == Some(&instance.token))
+        self.instance
+            .as_ref()
+            .is_some_and(|instance| self.stop_ordered.as_ref() == Some(&instance.token))
     }
 
-    /// Returns the generation of the next start. After a restore, the instance may be ahead of the record.
+    /// Returns the generation for the next start of the node.
     pub(crate) fn next_generation(&self) -> u64 {
-        let running = self.instance.as_ref().map(|instance| instance.generation);
-        self.generation.max(running.unwrap_or_default()) + 1
+        // If the store was restored, the instance may have a later generation than this record.
+        let instance_generation = self
+            .instance
+            .as_ref()
+            .map_or(0, |instance| instance.generation);
+        self.generation.max(instance_generation) + 1
     }
 }
 
-/// How an instance ended that nobody stopped, or why it never ran.
+/// Why an instance ended although nobody stopped it, or why it never ran.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
@@ -128,24 +140,29 @@ pub enum Crash {
         /// The code, not 0.
         status: i32,
     },
-    /// A signal ended it.
+    /// A signal killed the process.
     Signal {
         /// Number of the signal.
         signal: i32,
     },
     /// The instance exceeded its memory limit.
     OutOfMemory,
-    /// The process ended, and its exit was not observed.
+    /// The process ended, and its exit status is unknown.
+    #[serde(rename = "unseen")]
+    #[strum(serialize = "unseen")]
     Unseen,
-    /// The instance is gone.
+    /// The instance no longer exists in the runtime.
     Gone,
-    /// The engine ended the instance to run it elsewhere: its pod was deleted, or its machine is drained.
+    /// The orchestrator ended the instance in order to run it elsewhere: its pod was deleted, or
+    /// its machine was drained.
     Evicted,
     /// The instance was created, and never started.
     NeverStarted,
-    /// The instance ended while no registry watched.
+    /// The instance ended while no registry was watching it.
+    #[serde(rename = "while_away")]
+    #[strum(serialize = "while_away")]
     WhileAway {
-        /// The engine's status text, such as `Exited (137) 2 minutes ago`.
+        /// The container engine's status text, such as `Exited (137) 2 minutes ago`.
         status: String,
     },
     /// The runtime could not start the instance.
@@ -156,7 +173,8 @@ pub enum Crash {
 }
 
 impl Crash {
-    /// Whether the node exited for lack of space. The exit code 28 says so, and most runtimes turn it into a fault.
+    /// Returns whether the node exited because its disk is full. A node then exits with code 28
+    /// (`ENOSPC`), which most runtimes report as the fault `disk_full`.
     pub(crate) fn is_disk_full(&self) -> bool {
         match self {
             Self::StartFailed { fault } => fault.code == "disk_full",
@@ -184,9 +202,9 @@ impl fmt::Display for Crash {
 /// Why an instance no longer runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EndCause {
-    /// Somebody stopped it.
+    /// A person stopped the instance.
     Stopped(Stop),
-    /// The registry stopped it.
+    /// The registry stopped the instance.
     ByRegistry,
     /// The instance crashed, or could not be started.
     Crash(Crash),
@@ -201,78 +219,82 @@ pub struct InstanceEnd {
     pub at: Now,
 }
 
-/// Capabilities of a runtime.
+/// What a runtime can do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Capabilities {
-    /// Whether the runtime starts and stops nodes; if not, others do.
+    /// Whether the runtime starts and stops nodes. If not, operators or other tools do.
     pub starts_nodes: bool,
-    /// Whether the runtime also creates the nodes of the genesis; if not, another tool does, such as a
-    /// compose file.
+    /// Whether the runtime also creates the nodes of the genesis. If not, another tool does, such
+    /// as Docker Compose.
     pub makes_genesis_nodes: bool,
 }
 
-/// An instance to be started.
+/// The specification of an instance that the runtime is to start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SpawnSpec {
-    /// Label.
+    /// Label of the node.
     pub node: NodeId,
-    /// Number of the node; determines its addresses.
+    /// Number of the node, which determines its addresses.
     pub number: u64,
     /// Number of this start of the node.
     pub generation: u64,
-    /// Whether the node is to be first in the genesis.
+    /// Whether the node is to be the first validator in the genesis.
     pub leader: bool,
     /// Whether the node is an observer.
     pub observer: bool,
     /// Whether the node must keep the state of every block since the genesis.
     pub archive: bool,
-    /// The machine with the node's data, where the runtime uses several and the node has run.
+    /// The machine with the node's data, if the runtime uses several and the node has run before.
     pub home: Option<Machine>,
-    /// Zones for a node that has no such machine, the best first; none where the runtime knows no zones.
+    /// The zones for a node that has no machine yet, best first. Empty if the runtime knows none.
     pub zones: Vec<Zone>,
-    /// The zone under maintenance, for a runtime that chooses zones itself.
+    /// The zone under maintenance, which a runtime that chooses zones itself must avoid.
     pub reserved: Option<Zone>,
-    /// Path of the node's program, or its image; `None`: the one of the settings.
+    /// Path of the node's program, or its image. `None` means the one in the registry's settings.
     pub release: Option<String>,
 }
 
 impl SpawnSpec {
-    /// Returns the node's setting `ROLE`.
+    /// Returns the value for the node's `ROLE` setting.
     pub fn role(&self) -> &'static str {
-        match self.observer {
-            true => "observer",
-            false => "validator",
+        if self.observer {
+            "observer"
+        } else {
+            "validator"
         }
     }
 }
 
-/// A command for the runtime. The intent behind it is durable, and the call may come after a successor has acted on that intent:
-/// see docs/decisions/0046-late-runtime-calls.md.
+/// A command for the runtime.
+///
+/// The intent behind a command is stored before the runtime is called. A replica that is paused may
+/// make the call late, after its successor has already acted on the same intent. See
+/// docs/decisions/0046-late-runtime-calls.md for why each late call is harmless.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuntimeCommand {
-    /// Start this instance, then report it.
+    /// Start this instance, and report the result to the core.
     Spawn(SpawnSpec),
-    /// Stop this instance, and wait until it is gone.
+    /// Stop this instance, and wait until it has exited.
     Stop(Instance),
-    /// Remove a node, then report it and whether data of it is left.
+    /// Remove a node, and report to the core whether any of its data is left.
     Remove {
-        /// Label.
+        /// Label of the node.
         node: NodeId,
         /// Instance that must be stopped first.
         running: Option<Instance>,
     },
-    /// Destroy the key in the data of a removed node, then report it.
+    /// Destroy the key in the data of a removed node, and report the result to the core.
     DestroyKey(NodeId),
-    /// Remove the data of a removed node, then report it.
+    /// Erase the data of a removed node, and report the result to the core.
     Erase(NodeId),
 }
 
-/// How an instance ended.
+/// How an instance ended, as the runtime observes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// In order, because somebody stopped the instance.
+    /// The instance shut down cleanly, because it was asked to stop.
     Clean,
-    /// By a signal, an error, or in a way that was not observed.
+    /// The instance ended by a signal, with an error, or in a way that was not observed.
     Crash(Crash),
 }
 
@@ -281,7 +303,7 @@ pub enum Exit {
 pub struct ListedInstance {
     /// The instance.
     pub instance: Instance,
-    /// Who made it.
+    /// What created the instance.
     pub origin: InstanceOrigin,
     /// How the instance ended; `None` while it runs.
     pub ended: Option<Exit>,
@@ -294,14 +316,14 @@ pub enum RuntimeChange {
     Started(ListedInstance),
     /// An instance was sent a signal to exit. Only Docker reports this.
     Signalled {
-        /// Label.
+        /// Label of the node.
         node: NodeId,
         /// [`Instance::token`] of the instance.
         token: String,
     },
     /// An instance ended.
     Ended {
-        /// Label.
+        /// Label of the node.
         node: NodeId,
         /// [`Instance::token`] of the ended instance.
         token: String,
@@ -310,20 +332,20 @@ pub enum RuntimeChange {
     },
     /// An instance was removed, by the registry or by others.
     Removed {
-        /// Label.
+        /// Label of the node.
         node: NodeId,
         /// [`Instance::token`] of the removed instance.
         token: String,
     },
-    /// An instance exists and cannot run, as when its image cannot be pulled.
+    /// An instance exists but cannot run, for example because its image cannot be pulled.
     Blocked {
-        /// Label.
+        /// Label of the node.
         node: NodeId,
         /// [`Instance::token`] of the instance.
         token: String,
-        /// The runtime's reason; `None` once it is resolved.
+        /// The runtime's reason, or `None` once the problem is resolved.
         fault: Option<Notice>,
     },
-    /// Changes may have been missed: the registry must list all instances again.
+    /// Changes may have been missed, so the registry must list all instances again.
     Look,
 }

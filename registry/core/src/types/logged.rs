@@ -1,7 +1,9 @@
-//! Stored events, read back as types.
+//! Parses stored events back into typed values.
 //!
-//! The log holds the JSON of every release's [`ClusterEvent`](super::cluster_event::ClusterEvent)s. This enum names only the fields that are
-//! read again, so that an event still parses when a release changes its other fields.
+//! The event log holds each [`ClusterEvent`](super::cluster_event::ClusterEvent) as JSON, in the
+//! form of the release that wrote it. The types here name only the fields that are read again, so
+//! that an event still parses after a release has changed its other fields. The variants mean the
+//! same as the events with the same code.
 
 use std::collections::BTreeSet;
 
@@ -18,6 +20,7 @@ use super::{milestone::Opening, reason::Stop};
 #[derive(Debug, Deserialize)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 pub(crate) enum LoggedEvent {
+    /// A node crashed, does not vote, equivocated or lost its data.
     #[serde(
         rename = "exited",
         alias = "not_voting",
@@ -38,6 +41,7 @@ pub(crate) enum LoggedEvent {
     Replacement {
         node: NodeId,
     },
+    /// A process of the node has started, for the first time or again.
     #[serde(alias = "restarted", alias = "started_by_hand", alias = "registered")]
     Spawned {
         node: NodeId,
@@ -87,7 +91,7 @@ pub(crate) enum LoggedEvent {
     },
 }
 
-/// The reasons for which a failed node opens an incident.
+/// The causes of a node's failure that open an incident. Events with other causes do not parse.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "code", rename_all = "snake_case")]
 pub(crate) enum FailureCause {
@@ -95,7 +99,8 @@ pub(crate) enum FailureCause {
     Silent,
 }
 
-/// The needs for which a new node succeeds a validator.
+/// The reasons for adding a node that make it the successor of the validator `node`. Events with
+/// other reasons do not parse.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 pub(crate) enum AddedFor {
@@ -104,7 +109,7 @@ pub(crate) enum AddedFor {
 }
 
 impl LoggedEvent {
-    /// Returns `None` for all other events.
+    /// Parses a stored event. Returns `None` if it is none of the events of this enum.
     pub(crate) fn of(event: &Event) -> Option<Self> {
         Self::deserialize(json!({ "code": event.code, "data": event.data })).ok()
     }

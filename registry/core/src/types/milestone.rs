@@ -1,4 +1,6 @@
-//! The steps of a recovery, as they are reported.
+//! The steps of a recovery, as they are reported to operators.
+//!
+//! [`super::recovery_state`] outlines a recovery, and defines the terms that are used here.
 
 use std::fmt;
 
@@ -8,27 +10,29 @@ use strum::{IntoStaticStr, VariantNames};
 
 use super::plan::SeatChange;
 
-/// A step that a recovery took. It becomes an event, and is shown among the newest steps.
+/// A step that a recovery has taken. It becomes an event, and the status lists the latest steps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum Milestone {
-    /// A record of this authority that the store lacked was adopted from a node.
+    /// The registry adopted from a node a record that its authority signed, but its store lacked.
     RecordAdopted {
         /// Epoch of the record.
         epoch: Epoch,
     },
-    /// Validators vote again that had sealed an epoch which continued without them.
+    /// Validators that had sealed for an abandoned recovery vote again, in a later epoch.
     Healed {
         /// The epoch in force.
         epoch: Epoch,
     },
-    /// The epoch that was to be replaced is no longer in force.
+    /// The recovery is complete: the epoch that was to be replaced is no longer in force.
+    #[serde(rename = "over")]
+    #[strum(serialize = "over")]
     Over {
         /// The epoch in force.
         epoch: Epoch,
     },
-    /// An attempt was opened under a ballot of its own.
+    /// An attempt was opened under a new ballot.
     BallotOpened {
         /// The ballot.
         ballot: Ballot,
@@ -37,17 +41,17 @@ pub enum Milestone {
         /// Reason for the attempt.
         why: Opening,
     },
-    /// The same validators get a new epoch, in which members vote again that sealed the old one.
+    /// The same validators get a new epoch number, so that those which sealed can vote again.
     Renumbered,
-    /// A quorum is back, and nobody had sealed.
+    /// A quorum is back before any validator has sealed, so no recovery is needed.
     QuorumReturned,
-    /// A validator had sealed before this attempt.
+    /// A validator had already sealed before this attempt, so the recovery must be completed.
     SealFound,
     /// The survivors are ordered to seal.
     SealOrdered(Arithmetic),
-    /// Fewer than a quorum of unsealed validators are alive.
+    /// A quorum seemed to be back, but too few unsealed validators are alive, so recovery goes on.
     Continued,
-    /// The recovery is given up: a quorum that has not sealed continues by itself.
+    /// The recovery is abandoned, because a quorum that has not sealed continues the chain.
     GivenUp {
         /// Unsealed validators that are alive.
         unsealed: usize,
@@ -56,12 +60,12 @@ pub enum Milestone {
     },
     /// This registry took over from another one.
     TakenOver {
-        /// Whether validators had sealed for the other one.
+        /// Whether validators had sealed for the other registry.
         sealed: bool,
     },
     /// A validator sealed.
     NodeSealed {
-        /// Label of the validator, if it is on record.
+        /// Label of the validator, if it is registered.
         node: Option<NodeId>,
         /// Key of the validator.
         key: PublicKey,
@@ -70,31 +74,31 @@ pub enum Milestone {
         /// Height of the validator's last block.
         height: Height,
     },
-    /// The record was signed.
+    /// The recovery's record was signed.
     RecordSigned(Staging),
-    /// The operator let this registry take over.
+    /// The operator authorised this registry to take over.
     TakeOverGranted {
-        /// Validators that answer.
+        /// Number of validators that respond.
         answering: usize,
-        /// Validators.
+        /// Size of the validator set.
         validators: usize,
     },
-    /// The operator trusts the survivors although some might lie.
+    /// The operator trusts the survivors, although they are too few to rule out that some lie.
     SurvivorsTrusted {
-        /// Survivors.
+        /// Number of survivors.
         survivors: usize,
-        /// Survivors that are needed if none lies.
+        /// Number of survivors that are needed if none lies.
         needed: usize,
     },
     /// The operator accepted a loss of data.
     LossAccepted {
-        /// Survivors.
+        /// Number of survivors.
         survivors: usize,
-        /// Validators.
+        /// Size of the validator set.
         validators: usize,
-        /// Survivors without whom data may be lost.
+        /// Number of survivors that a recovery without data loss would need.
         needed: usize,
-        /// Whether another registry may have recovered.
+        /// Whether another registry may have run a recovery.
         contested: bool,
     },
 }
@@ -171,30 +175,31 @@ impl fmt::Display for Milestone {
                     f,
                     "the operator accepted data loss: {survivors} of {validators} validators respond, "
                 )?;
-                match contested {
-                    true => f.write_str("and another registry may have run a recovery"),
-                    false => write!(f, "{needed} would be required"),
+                if *contested {
+                    f.write_str("and another registry may have run a recovery")
+                } else {
+                    write!(f, "{needed} would be required")
                 }
             }
         }
     }
 }
 
-/// Why an attempt is opened under a ballot of its own.
+/// Why a recovery attempt is opened under a new ballot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Opening {
     /// Too few validators are alive.
     QuorumLost,
-    /// An earlier start of the registry had opened one.
+    /// The registry was restarted during a recovery.
     Resumed,
-    /// A planned record is signed, whose validators are to seal too.
+    /// A planned record is signed but not in force, so its epoch must be sealed too.
     RecordInFlight,
-    /// Enough validators seem to be alive.
+    /// A quorum seems to be back, so the validators are asked whether they have sealed.
     QuorumReturning,
-    /// No further node staged the draft.
+    /// Too few nodes have staged the draft, and no more are staging it.
     StagingStuck,
-    /// A new validator of the draft lost its right to be one.
+    /// A new validator in the draft has lost its right to be a validator.
     MemberRevoked,
 }
 
@@ -215,27 +220,28 @@ impl fmt::Display for Opening {
     }
 }
 
-/// Why the survivors may hand over: how many members they share with every quorum, and whether the new
-/// validators would vote.
+/// The numbers that justify a recovery: the survivors overlap with every quorum of the old epoch,
+/// and enough of the new validators can vote.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Arithmetic {
     /// The epoch to be replaced.
     pub epoch: Epoch,
-    /// Validators of that epoch.
+    /// Number of validators in that epoch.
     pub validators: usize,
     /// Quorum of that epoch.
     pub quorum: usize,
-    /// Validators of that epoch that answer.
+    /// Number of that epoch's validators that respond.
     pub survivors: usize,
-    /// Fewest survivors that are in every quorum.
+    /// Every quorum of that epoch contains at least this many survivors.
+    #[serde(rename = "shared")]
     pub shared: i64,
-    /// How many of the survivors may lie without harm.
+    /// How many of the survivors may lie without making the recovery unsafe.
     pub margin: i64,
-    /// New validators.
+    /// Size of the new validator set.
     pub new_validators: usize,
-    /// New validators that vote at once.
+    /// Number of new validators that can vote immediately.
     pub new_voting: usize,
-    /// Quorum of the new validators.
+    /// Quorum of the new validator set.
     pub new_quorum: usize,
 }
 
@@ -261,25 +267,25 @@ impl fmt::Display for Arithmetic {
     }
 }
 
-/// Progress of staging a draft.
+/// How many nodes have staged a recovery's draft on their disks, and how many must.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Staging {
     /// Epoch of the draft.
     pub epoch: Epoch,
-    /// New validators.
+    /// Size of the new validator set.
     pub new_validators: usize,
     /// New validators that have staged the draft.
     pub new_staged: usize,
     /// New validators that must stage the draft.
     pub new_needed: usize,
-    /// Validators of the lost epoch that have staged the draft.
+    /// Validators of the old epoch that have staged the draft.
     pub old_staged: usize,
-    /// Validators of the lost epoch that must stage the draft.
+    /// Validators of the old epoch that must stage the draft.
     pub old_needed: usize,
 }
 
 impl Staging {
-    /// Whether enough nodes have staged the draft for a signature.
+    /// Returns whether enough nodes have staged the draft for the registry to sign it.
     pub(crate) fn is_enough(&self) -> bool {
         self.new_staged >= self.new_needed && self.old_staged >= self.old_needed
     }

@@ -1,4 +1,4 @@
-//! What the store holds about a registered node.
+//! What the store holds about registered nodes and their misconduct.
 
 use axolotl_common::{
     Evidence, Member, NodeId, ProcessId, PublicKey, Versions, VolumeId, Zone,
@@ -9,18 +9,18 @@ use serde::{Deserialize, Serialize};
 use super::{disks::Growth, rights::Standing};
 use crate::Now;
 
-/// A validator that equivocated.
+/// The proof that a validator has signed two conflicting messages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Equivocation {
     /// The two messages.
     pub evidence: Evidence,
-    /// The node that showed them first.
+    /// The node that first reported them.
     pub reporter: NodeId,
 }
 
 impl Equivocation {
-    /// Returns the symptom to be shown; the registry has known of it since this time.
-    pub fn symptom(&self, since: Now, now: Now) -> Symptom {
+    /// Returns the symptom that the status shows for the validator.
+    pub fn symptom(&self, known_since: Now, now: Now) -> Symptom {
         Symptom {
             code: SymptomCode::Equivocating,
             text: format!(
@@ -28,7 +28,7 @@ impl Equivocation {
                 self.evidence
             ),
             height: self.evidence.height(),
-            age_ms: now.saturating_sub(since).as_millis() as u64,
+            age_ms: now.saturating_sub(known_since).as_millis() as u64,
             reporters: vec![self.reporter.clone()],
         }
     }
@@ -44,12 +44,14 @@ impl NodeRecord {
         }
     }
 
-    /// Returns the record of a genesis member that has not registered with this store yet. `place` is the
-    /// member's place in the list, from 1, for labels without a number.
-    pub fn of_member(member: &Member, place: u64) -> Self {
+    /// Returns the record of a genesis validator that has not registered with this store yet.
+    ///
+    /// `position` is the validator's position in the set, counted from 1. It becomes the node's
+    /// number if the label has none.
+    pub fn of_member(member: &Member, position: u64) -> Self {
         Self {
             label: member.node_id.clone(),
-            number: member.node_id.number().unwrap_or(place),
+            number: member.node_id.number().unwrap_or(position),
             public_key: member.public_key,
             volume_id: member.volume_id,
             incarnation: 0,
@@ -65,7 +67,7 @@ impl NodeRecord {
             versions: Versions::default(),
             registered_ms: 0,
             superseded_by: None,
-            // Corrected when the node registers.
+            // Assume an instance with the same label. The node's registration corrects this.
             instance: Some(member.node_id.clone()),
             standing: Standing::Undecided,
             leaving: None,
@@ -88,126 +90,134 @@ impl NodeRecord {
     /// Returns the full libp2p addresses, with `/p2p/…`.
     pub fn multiaddrs(&self) -> Vec<String> {
         let peer_id = self.public_key.peer_id();
-        let full = |address: &String| format!("{address}/p2p/{peer_id}");
-        self.addresses.iter().map(full).collect()
+        self.addresses
+            .iter()
+            .map(|address| format!("{address}/p2p/{peer_id}"))
+            .collect()
     }
 }
 
-/// Returns host and port of a libp2p TCP address without `/p2p/…`.
+/// Returns the host and port of a libp2p address of the form `/<protocol>/<host>/tcp/<port>`.
+/// Returns `None` for any other form, including one that ends in `/p2p/…`.
 pub fn parse_address(address: &str) -> Option<(String, u16)> {
-    let mut parts = address.split('/');
-    let ("", kind, host, "tcp", port, None) = (
-        parts.next()?,
-        parts.next()?,
-        parts.next()?,
-        parts.next()?,
-        parts.next()?,
-        parts.next(),
-    ) else {
+    let mut parts = address.strip_prefix('/')?.split('/');
+    let protocol = parts.next()?;
+    let host = parts.next()?;
+    let transport = parts.next()?;
+    let port = parts.next()?;
+    if transport != "tcp" || parts.next().is_some() {
         return None;
-    };
-    let host_fits = match kind {
+    }
+
+    let is_valid_host = match protocol {
         "ip4" => host.parse::<std::net::Ipv4Addr>().is_ok(),
         "ip6" => host.parse::<std::net::Ipv6Addr>().is_ok(),
-        "dns" | "dns4" | "dns6" => {
-            let plain = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.' | b'_');
-            !host.is_empty() && host.len() <= 253 && host.bytes().all(plain)
-        }
+        "dns" | "dns4" | "dns6" => is_dns_name(host),
         _ => false,
     };
     let port = port.parse().ok().filter(|port| *port > 0)?;
-    host_fits.then(|| (host.to_owned(), port))
+    is_valid_host.then(|| (host.to_owned(), port))
 }
 
-/// A registered node: the durable part.
+/// Returns whether `host` has the length and the characters of a DNS name.
+fn is_dns_name(host: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
+    !host.is_empty() && host.len() <= 253 && host.bytes().all(is_allowed)
+}
+
+/// The stored part of a registered node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRecord {
-    /// Label.
+    /// The registry's name for the node, such as `node7`.
     pub label: NodeId,
-    /// Place in the order of nodes; for `node<k>` it is k.
+    /// Position in the order of all nodes. For the label `node<k>` it is k.
     pub number: u64,
-    /// Key of the node, which identifies it.
+    /// The key that identifies the node.
     pub public_key: PublicKey,
-    /// Data directory of the node.
+    /// The ID of the node's data directory.
     pub volume_id: VolumeId,
-    /// Number of starts of the data directory.
+    /// How often the data directory has been started.
     pub incarnation: u64,
-    /// The run of the program that registered last.
+    /// The node's process that registered last.
     pub process: ProcessId,
-    /// Counter of the last registration that was stored.
+    /// The request counter of the last registration that was stored.
     pub counter: u64,
-    /// Whether the node asked to be first in the genesis.
+    /// Whether the node asked to be the first validator in the genesis.
     pub is_leader: bool,
     /// Whether the node is an observer, which never becomes a validator.
     pub observer: bool,
     /// libp2p addresses without `/p2p/…`.
     pub addresses: Vec<String>,
-    /// Read-only HTTP address.
+    /// URL of the node's read-only HTTP API.
     pub http_url: String,
-    /// JSON-RPC address.
+    /// URL of the node's JSON-RPC API.
     pub rpc_url: String,
     /// Version of the node's program.
     pub version: String,
-    /// Zone that the node names.
+    /// The zone that the node reports.
     #[serde(default)]
     pub zone: Option<Zone>,
-    /// Versions of the protocol and of data that the node's program knows.
+    /// The protocol versions and data formats that the node's program supports.
     #[serde(default)]
     pub versions: Versions,
-    /// Wall clock of the registration, milliseconds since 1970.
+    /// Time of the registration, in milliseconds since 1970.
     pub registered_ms: u64,
     /// The label of the key that superseded this one, if there is one.
     pub superseded_by: Option<NodeId>,
-    /// The instance as which the registry's runtime runs the node, proven by the instance's token. Its label is
-    /// another one than the node's when the node's data was wiped.
+    /// Label of the runtime's instance that runs the node, as proved by that instance's token. It
+    /// differs from the node's label after the data was wiped, because a new key gets a new label.
     pub instance: Option<NodeId>,
-    /// Decision about the node's right to be a validator.
-    #[serde(default)]
+    /// The operator's decision on whether the node may become a validator.
+    #[serde(default, rename = "standing")]
     pub standing: Standing,
-    /// Whether an endorsement admitted the node, and no token.
+    /// Whether the node was admitted by an owner's endorsement rather than by a token.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_endorsement: bool,
-    /// Set when the operator removes the node from the validators, and then stops it.
+    /// Set when the operator drains or deletes the node.
     #[serde(default)]
     pub leaving: Option<Leaving>,
-    /// The label that the node first asked for, if an earlier key had it: its machine was rebuilt, or its key rotated. It confers
-    /// no right.
+    /// The label that the node first asked for, if an earlier key already had it. That happens when
+    /// a machine is rebuilt or a key is rotated. Having asked for a label confers no right.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requested_label: Option<NodeId>,
-    /// Whether the node last reported that it is an archive.
+    /// Whether the node last reported that it is an archive node, with the state of every block.
     #[serde(default)]
     pub archive: bool,
-    /// Whether the node is designated to keep every block. Only its own report shows that it has promised to.
+    /// Whether the node is designated to keep every block. Only the node's own report shows that it
+    /// has promised to do so.
     #[serde(default)]
     pub full_copy: bool,
-    /// Approximate size of a full copy's data, for choosing a successor while it is down; 0 if unknown.
+    /// Approximate size of the node's data if it is a full copy, or 0 if that is unknown. It is
+    /// needed to choose a successor while the node is down.
     #[serde(default)]
     pub full_copy_bytes: u64,
-    /// The recent growth of the node's disk, for a registry that has just started.
+    /// The recent growth of the node's disk. It is stored because a registry that has just started
+    /// has no measurements of its own.
     #[serde(default)]
     pub growth: Option<Growth>,
 }
 
-/// How a node leaves by the operator's decision.
+/// The two ways in which an operator takes a node out of the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Leaving {
     /// The node is stopped, and its data is kept.
     Drain,
-    /// The node is stopped and forgotten, with its data if a registry made it. The record of any other node stays as a
-    /// tombstone, with its standing and its count of starts.
+    /// The node is stopped. If a registry created it, its record and its data are deleted. The
+    /// record of any other node stays as a tombstone, which keeps its approval and its incarnation.
     Delete,
 }
 
-/// The last replacement of a validator that was alive.
+/// The last replacement of a running validator whose votes did not reach the others. It is stored
+/// to limit how often that is done, and to notice when the successor has the same problem.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Swap {
-    /// Key of the validator.
+    /// Key of the replaced validator.
     pub replaced: PublicKey,
-    /// Number of starts of the validator's data directory at that time.
+    /// How often the replaced validator's data directory had been started by then.
     pub incarnation: u64,
-    /// Key of the node that took its seat.
+    /// Key of the node that took the seat.
     pub successor: PublicKey,
-    /// Wall clock of the decision, milliseconds since 1970.
+    /// Time of the decision, in milliseconds since 1970.
     pub at_ms: u64,
 }

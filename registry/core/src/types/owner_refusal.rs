@@ -12,10 +12,10 @@ use super::{refusal::CallRefusal, text::names};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
 #[serde(tag = "reason", rename_all = "snake_case")]
 pub enum OwnerRefusal {
-    /// The call needs owners.
+    /// The call applies only to a chain with owners.
     #[error("this chain has no owners; `axolotl registry owners init` gives it some")]
     NoOwners,
-    /// The call is for a chain without owners.
+    /// The call applies only to a chain without owners.
     #[error(
         "the seats of this chain have owners; change them with `axolotl registry owners add`, `remove` or `set-seats`"
     )]
@@ -23,24 +23,24 @@ pub enum OwnerRefusal {
     /// No owner has this name.
     #[error("there is no owner {owner}; `axolotl status` lists them")]
     NoSuchOwner {
-        /// The name.
+        /// The name in the request.
         owner: OwnerName,
     },
-    /// An owner without a seat is to give one up.
+    /// The change would take a seat from an owner who has none.
     #[error("{owner} has no seat")]
     NoSeat {
         /// The owner.
         owner: OwnerName,
     },
-    /// A former owner key would return without its revocations.
+    /// The key belonged to an owner before. It would return without that owner's revocations.
     #[error(
         "this key was an owner's before, and the nodes that it revoked would be endorsed again; create a new one"
     )]
     KeyReused,
-    /// The change is none.
+    /// The request would change nothing.
     #[error("this would change nothing")]
     Unchanged,
-    /// Validators run a release that knows no owners, or no charter.
+    /// Some validators run a release that does not support owners, or the charter.
     #[error(
         "{} must first be upgraded to a release that supports this change of the owners",
         names(nodes, ", ")
@@ -57,13 +57,13 @@ pub enum OwnerRefusal {
     Quorum {
         /// New validators that would vote.
         voting: usize,
-        /// Their quorum.
+        /// Quorum of the new validator set.
         quorum: usize,
     },
     /// Validators would refuse the change.
     #[error(transparent)]
     Invalid(#[from] OwnerFault),
-    /// The signer is no owner.
+    /// The signer is not an owner of this chain.
     #[error(
         "the key is not that of an owner of this chain; `axolotl status --json` lists the owner keys"
     )]
@@ -71,17 +71,16 @@ pub enum OwnerRefusal {
     /// The signature does not verify.
     #[error("the signature is not valid for this chain; sign with this chain's genesis.json")]
     Signature,
-    /// Another owner has the node.
+    /// The node belongs to another owner.
     #[error("the node belongs to {owner}; give it a new key")]
     Taken {
-        /// That owner.
+        /// The owner to whom the node belongs.
         owner: OwnerName,
     },
-
     /// The owner has revoked the node.
     #[error("the node is revoked for good; give it a new key")]
     Revoked,
-    /// The owner has as many registered nodes as endorsements are kept.
+    /// The owner has reached the limit of endorsements, and all the endorsed nodes have registered.
     #[error(
         "{owner} has {most} endorsed nodes, which is the limit; revoke one that is no longer used"
     )]

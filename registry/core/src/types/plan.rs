@@ -1,4 +1,4 @@
-//! Parts of a plan: actions, and reasons for waiting.
+//! The plan, which is the planner's output: actions to perform now, and reasons for waiting.
 
 use std::fmt;
 
@@ -25,9 +25,10 @@ use crate::{
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum Need {
-    /// The node is missing for the genesis.
+    /// The node is needed to form the genesis.
     Genesis,
-    /// A recovery continues from a change of the validators, which leaves more seats to fill.
+    /// The quorum was lost during a change of the validator set. The recovery must continue from
+    /// the record of that change, which has more seats to fill.
     LockedRecord,
     /// The node takes a seat from a zone that is reserved for maintenance.
     Maintenance,
@@ -43,23 +44,25 @@ pub enum Need {
         /// The validator.
         node: NodeId,
     },
-    /// The desired number of validators is higher.
+    /// There are fewer validators than desired.
+    #[serde(rename = "more")]
+    #[strum(serialize = "more")]
     More {
-        /// Validators.
+        /// Current number of validators.
         have: usize,
         /// Desired number of validators.
         wanted: usize,
     },
-    /// The desired number of spares is higher.
+    /// There are fewer spares than desired.
     Spares {
-        /// Spares, ready or joining.
+        /// Number of spares that are ready or joining.
         have: usize,
         /// Desired number of spares.
         wanted: usize,
     },
-    /// The desired number of observers is higher.
+    /// There are fewer observers than desired.
     Observers {
-        /// Observers.
+        /// Current number of observers.
         have: usize,
         /// Desired number of observers.
         wanted: usize,
@@ -81,38 +84,38 @@ impl fmt::Display for Need {
     }
 }
 
-/// One change of the validators.
+/// What an epoch record changes, and why.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum SeatChange {
-    /// A validator leaves, and nobody takes its place.
+    /// A validator leaves, and no node takes its seat.
     Leaves {
         /// The validator.
         node: NodeId,
     },
-    /// A node takes the place of a validator.
+    /// A node takes the seat of a validator.
     Replaced {
         /// The validator.
         node: NodeId,
-        /// The node.
+        /// The node that takes the seat.
         by: NodeId,
     },
-    /// A spare takes the place of a validator whose zone holds more validators than may fail.
+    /// A spare takes the seat of a validator whose zone holds more validators than may fail.
     Moved {
         /// The validator.
         node: NodeId,
         /// The spare.
         by: NodeId,
     },
-    /// A spare takes the place of a validator whose zone is reserved for maintenance.
+    /// A spare takes the seat of a validator whose zone is reserved for maintenance.
     Evacuated {
         /// The validator.
         node: NodeId,
         /// The spare.
         by: NodeId,
     },
-    /// A node is added.
+    /// A node joins the validator set in an additional seat.
     Added {
         /// The node.
         node: NodeId,
@@ -121,7 +124,7 @@ pub enum SeatChange {
     Surplus {
         /// The validator.
         node: NodeId,
-        /// Validators.
+        /// Current number of validators.
         have: usize,
         /// Desired number of validators.
         wanted: usize,
@@ -131,23 +134,24 @@ pub enum SeatChange {
         /// What changes.
         change: OwnerChange,
     },
-    /// A change of the owners is issued again.
+    /// A proposed change of the owners is issued again, because another record has voided it.
     Reissued {
-        /// The record that another one has voided.
+        /// Epoch of the voided proposal.
         voided: Epoch,
     },
-    /// The members stay the same: the record anchors this registry's appointment.
+    /// The validators stay the same. The record puts this registry's appointment on the chain.
     Anchor,
-    /// The members stay the same: the record lists nodes that their owners have revoked.
+    /// The validators stay the same. The record lists nodes that their owners have revoked.
     Revocations,
-    /// The members stay the same: under a new number a validator that sealed the old epoch votes again.
+    /// The validators stay the same. The new epoch number lets those that have sealed the old epoch
+    /// vote again.
     Renumbered,
-    /// The members stay the same: the record activates a fork of Ethereum, or cancels that.
+    /// The validators stay the same. The record activates an Ethereum fork, or cancels that.
     Fork {
         /// What changes.
         change: ForkChange,
     },
-    /// The members stay the same: the record changes the parameters of the chain.
+    /// The validators stay the same. The record changes the parameters of the chain.
     Params {
         /// What changes.
         change: ParamsChange,
@@ -155,7 +159,7 @@ pub enum SeatChange {
 }
 
 impl SeatChange {
-    /// Returns the kind of the record, if it changes forks or parameters.
+    /// Returns the kind of the record if it changes forks or parameters, and otherwise `None`.
     pub(crate) fn rules(&self) -> Option<RecordKind> {
         match self {
             Self::Fork { change } => Some(RecordKind::Fork(*change)),
@@ -198,71 +202,77 @@ impl fmt::Display for SeatChange {
     }
 }
 
-/// Why the validators must not be changed now, with the arithmetic.
+/// Why a change or a restart of validators would leave too few of them, with the numbers.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames, thiserror::Error,
 )]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum QuorumLack {
-    /// The new validators would not form a living quorum.
+    /// The new validator set would have no live quorum.
     #[error("{living} of the {n} new validators would be voting (quorum {quorum})")]
+    #[serde(rename = "next")]
+    #[strum(serialize = "next")]
     Next {
         /// New validators that would vote.
         living: usize,
-        /// New validators.
+        /// Size of the new validator set.
         n: usize,
         /// Quorum of the new validators.
         quorum: usize,
     },
-    /// The present validators would not finalise the change.
+    /// Too few of the current validators vote to finalise the change.
     #[error("{voting} of {n} validators are voting, {quorum} must finalise the change")]
     Voting {
         /// Validators that vote.
         voting: usize,
-        /// Validators.
+        /// Size of the validator set.
         n: usize,
-        /// Quorum.
+        /// Quorum of the validator set.
         quorum: usize,
     },
-    /// The present validators would not finalise the change, by reports no older than a heartbeat.
+    /// As [`Self::Voting`], but a validator counts only if there is a recent report about it.
     #[error(
         "{voting} of {n} current validators are voting according to recent heartbeats; {quorum} must finalise the change"
     )]
+    #[serde(rename = "present")]
+    #[strum(serialize = "present")]
     Present {
-        /// Validators that vote.
+        /// Validators that vote, according to recent reports.
         voting: usize,
-        /// Validators.
+        /// Size of the validator set.
         n: usize,
-        /// Quorum.
+        /// Quorum of the validator set.
         quorum: usize,
     },
-    /// While a validator is restarted, the others would be no quorum.
+    /// The other validators would not form a quorum while one is restarted.
     #[error("{voting} of {n} validators would be voting meanwhile (quorum {quorum})")]
     Restart {
-        /// The other validators.
+        /// Validators that would vote during the restart.
         voting: usize,
-        /// Validators.
+        /// Size of the validator set.
         n: usize,
-        /// Quorum.
+        /// Quorum of the validator set.
         quorum: usize,
     },
-    /// The new validators would need the zone that is under maintenance.
+    /// The new validator set would have no quorum without the zone that is under maintenance.
     #[error(
         "{outside} of the {n} new validators would be outside the zone under maintenance (quorum {quorum})"
     )]
     Maintenance {
         /// New validators in other zones.
         outside: usize,
-        /// New validators.
+        /// Size of the new validator set.
         n: usize,
         /// Quorum of the new validators.
         quorum: usize,
     },
-    /// Fewer validators would be left than allowed, and this registry starts no other one.
+    /// Fewer than `MIN_NODES` validators would be left, and this registry cannot start another.
     #[error(
         "{left} validators would be left, MIN_NODES is {min}, and this registry cannot start another"
     )]
+    #[serde(rename = "floor")]
+    #[strum(serialize = "floor")]
     Floor {
         /// Validators that would be left.
         left: usize,
@@ -271,19 +281,19 @@ pub enum QuorumLack {
     },
 }
 
-/// An action of a plan.
+/// An action that the reconciler is to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Start this node.
     Start(NodeId),
-    /// Stop this node, and wait until it is gone before the next action.
+    /// Stop this node, and wait for its exit before the next action.
     Stop(NodeId),
-    /// Add a node, with the next number.
+    /// Create and start a new node, with the next free number.
     Spawn {
         /// Why the node is added.
         why: Need,
     },
-    /// Remove a node that a registry made; stop the node first. Its data stays.
+    /// Stop and remove a node that a registry created. Its data stays on disk.
     Remove {
         /// Label of the node.
         label: NodeId,
@@ -292,16 +302,16 @@ pub enum Action {
     },
     /// Destroy the key in the data of a removed node.
     DestroyKey(NodeId),
-    /// Remove the data of a removed node.
+    /// Erase the data of a removed node.
     Erase(NodeId),
-    /// Sign a record with these members.
+    /// Sign an epoch record with these validators.
     Propose {
-        /// All members in list order.
+        /// The complete new validator set, in order.
         members: Vec<Member>,
-        /// The change of the validators.
+        /// What the record changes.
         why: SeatChange,
     },
-    /// Direct a node that left the set by the operator's decision to stop for good.
+    /// Direct a node to stop for good. The operator has drained or deleted it, and it has no seat.
     Dismiss(NodeId),
     /// Ask every validator for a heartbeat now.
     Probe,
@@ -314,7 +324,7 @@ pub enum Action {
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum Waiting {
-    /// A node is started again after its back-off.
+    /// A node will be restarted after its back-off.
     BackOff {
         /// Label of the node.
         node: NodeId,
@@ -338,12 +348,13 @@ pub enum Waiting {
         /// Label of the node.
         node: NodeId,
     },
-    /// A node that has left the validators runs on: others are fetching its pool, or older blocks that too few hold.
+    /// A node that has left the validator set keeps running, because other nodes are fetching its
+    /// pending transactions, or old blocks of which there are too few copies.
     History {
         /// Label of the node.
         node: NodeId,
     },
-    /// Somebody stopped all validators.
+    /// All validators were stopped manually.
     AllStopped,
     /// A node that is needed has not caught up yet.
     Candidate {
@@ -369,7 +380,9 @@ pub enum Waiting {
         /// Label of the node.
         node: NodeId,
     },
-    /// Nodes are needed, and this registry starts none.
+    /// More nodes are needed, and an operator must start them, because this registry starts none.
+    #[serde(rename = "others")]
+    #[strum(serialize = "others")]
     Others {
         /// Number of missing nodes.
         missing: usize,
@@ -381,44 +394,55 @@ pub enum Waiting {
         /// Owner of the seat.
         owner: OwnerName,
     },
-    /// The next node is added after a pause, since the last ones never joined.
+    /// The next node is added after a back-off, because the last ones never joined.
     SpawnPause,
-    /// More nodes are needed than there may be.
+    /// More nodes are needed, but the limit on live nodes is reached.
+    #[serde(rename = "room")]
+    #[strum(serialize = "room")]
     Room {
         /// Number of missing nodes.
         missing: usize,
-        /// Living nodes.
+        /// Number of live nodes.
         living: usize,
-        /// Most nodes.
+        /// The limit.
         most: usize,
     },
-    /// A validator is not replaced before another one reports.
+    /// A failed validator is not replaced until another one has sent a heartbeat, which shows that
+    /// the registry itself is not cut off.
     Confirmation {
-        /// Label of the node.
+        /// Label of the failed validator.
         node: NodeId,
     },
-    /// Too few validators have called this process, which may run on a copy of the store: no node is created.
+    /// No node is created, because too few validators have called this registry. It may be running
+    /// on a copy of the store, while the validators use another registry.
     Contact {
         /// Validators that have called.
         have: usize,
         /// Validators that must call.
         needed: usize,
     },
-    /// The votes of a validator are lost; another validator is failed and is replaced first.
+    /// A validator's votes do not reach the others, but another validator has failed and is
+    /// replaced first.
+    #[serde(rename = "gone_first")]
+    #[strum(serialize = "gone_first")]
     GoneFirst {
-        /// Label of the node.
+        /// Label of the validator whose votes are lost.
         node: NodeId,
-        /// Label of the failed one.
+        /// Label of the failed validator.
         gone: NodeId,
     },
-    /// The votes of a validator are lost; another one was replaced for that reason a moment ago.
+    /// A validator's votes do not reach the others, but its replacement is deferred, because
+    /// another validator was recently replaced for the same reason.
     SwapPause {
         /// Label of the node.
         node: NodeId,
         /// Minutes until the node may be replaced.
         minutes: u64,
     },
-    /// The votes of a validator are lost, as were those of the one that it replaced. An operator has to act.
+    /// A validator's votes do not reach the others, nor did those of its predecessor. Another
+    /// replacement would not help, so an operator has to act.
+    #[serde(rename = "same_symptom")]
+    #[strum(serialize = "same_symptom")]
     SameSymptom {
         /// Label of the node.
         node: NodeId,
@@ -430,16 +454,18 @@ pub enum Waiting {
         /// Epoch of the record.
         epoch: Epoch,
     },
-    /// A change of the validators would not be finalised.
+    /// A change of the validator set is deferred, because the old or the new set lacks a quorum.
     Quorum {
         /// The change.
         change: SeatChange,
-        /// The arithmetic.
+        /// Which quorum is lacking, with the numbers.
         lack: QuorumLack,
     },
-    /// More validators are desired, and one has failed.
+    /// More validators are desired, but the set does not grow while a validator is down.
+    #[serde(rename = "raise")]
+    #[strum(serialize = "raise")]
     Raise {
-        /// Validators.
+        /// Current number of validators.
         have: usize,
         /// Desired number of validators.
         wanted: usize,
@@ -457,17 +483,19 @@ pub enum Waiting {
 /// Progress of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Recovering {
-    /// Phase.
+    /// The phase that the recovery has reached.
     pub phase: RecoveryPhase,
     /// Current action, or what the recovery waits for.
     pub summary: Notice,
-    /// Members of the planned record on which survivors are locked, if any: the recovery must fill these seats.
+    /// If survivors are locked on a block with a planned record, the validators in that record. The
+    /// recovery must fill their seats.
     #[serde(skip)]
     pub locked: Vec<PublicKey>,
 }
 
 impl Waiting {
-    /// Whether this most likely resolves by itself: then it is shown, but is no event.
+    /// Returns whether the wait most likely ends by itself. The status shows such a reason, but no
+    /// event is emitted for it.
     pub fn is_passing(&self) -> bool {
         match self {
             Self::Validator { .. }
@@ -479,14 +507,16 @@ impl Waiting {
         }
     }
 
-    /// Whether an operator has to act.
+    /// Returns whether the wait ends only if a person acts.
     pub fn is_alert(&self) -> bool {
         matches!(self, Self::SameSymptom { .. } | Self::SeatWaits { .. })
     }
 
-    /// Declares those reasons as conditions.
+    /// Returns the alerting policy of each reason that needs a person, with an example of it for
+    /// the documentation.
     pub fn declarations() -> Vec<Declaration> {
-        let (blocked, node) = (Policy::critical("AxolotlHealingBlocked"), NodeId::numbered);
+        let blocked = Policy::critical("AxolotlHealingBlocked");
+        let node = NodeId::numbered;
         vec![
             blocked.of(&Self::SameSymptom { node: node(5) }),
             blocked.of(&Self::SeatWaits {
@@ -496,13 +526,15 @@ impl Waiting {
         ]
     }
 
-    /// Whether this adds nothing to another one.
-    pub fn repeats(&self, other: &Self) -> bool {
-        match (self, other) {
-            // The summary of a recovery changes at every observation; its steps are events of their own.
-            (Self::Recovery(one), Self::Recovery(other)) => one.phase == other.phase,
+    /// Returns whether this reason says nothing new after `earlier`, and so needs no new event.
+    pub fn repeats(&self, earlier: &Self) -> bool {
+        match (self, earlier) {
+            // Ignore the summary, which changes at every observation. The steps of a recovery are
+            // reported by events of their own.
+            (Self::Recovery(current), Self::Recovery(earlier)) => current.phase == earlier.phase,
+            // Ignore the countdown of minutes.
             (Self::SwapPause { node, .. }, Self::SwapPause { node: other, .. }) => node == other,
-            _ => self == other,
+            _ => self == earlier,
         }
     }
 }
@@ -580,7 +612,7 @@ impl fmt::Display for Waiting {
                  are not the cause, so no more are replaced; check the network and the machines between {node} and the other \
                  validators"
             ),
-            Self::Recovery(recovering) => recovering.summary.fmt(f),
+            Self::Recovery(progress) => progress.summary.fmt(f),
             Self::Record { epoch } => {
                 write!(f, "epoch {epoch} is signed and waiting for inclusion in a block")
             }
@@ -593,42 +625,51 @@ impl fmt::Display for Waiting {
     }
 }
 
-/// The plan for now.
+/// What the registry does now, and what it is waiting for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     /// Actions, to be performed in this order.
     pub actions: Vec<Action>,
     /// Work in progress, and reasons for waiting.
     pub waiting: Vec<Waiting>,
-    /// When to plan again although nothing happened.
+    /// When to plan again, even if nothing happens until then.
     pub next: Option<Now>,
 }
 
 impl Plan {
-    /// Returns the waiting list as `/status` shows it: what resolves by itself comes last.
+    /// Returns the reasons for waiting as `GET /status` lists them, with the transient ones last.
+    /// Those that need a person are left out: [`Self::alerts`] returns them.
     pub fn shown(&self) -> Vec<Notice> {
-        let waiting = self.waiting.iter().filter(|waiting| !waiting.is_alert());
-        let (passing, lasting): (Vec<&Waiting>, Vec<&Waiting>) =
-            waiting.partition(|waiting| waiting.is_passing());
-        let all = lasting.into_iter().chain(passing);
-        all.map(Notice::from).collect()
+        let (transient, lasting): (Vec<&Waiting>, Vec<&Waiting>) = self
+            .waiting
+            .iter()
+            .filter(|reason| !reason.is_alert())
+            .partition(|reason| reason.is_passing());
+
+        lasting
+            .into_iter()
+            .chain(transient)
+            .map(Notice::from)
+            .collect()
     }
 
-    /// Returns the reasons for waiting that need an operator.
+    /// Returns the reasons for waiting that need a person.
     pub fn alerts(&self) -> impl Iterator<Item = Notice> + '_ {
-        let alerts = self.waiting.iter().filter(|waiting| waiting.is_alert());
-        alerts.map(Notice::from)
+        self.waiting
+            .iter()
+            .filter(|reason| reason.is_alert())
+            .map(Notice::from)
     }
 
-    /// Whether it changes the validators.
+    /// Returns whether the plan has an epoch record signed.
     pub(crate) fn proposes(&self) -> bool {
         self.actions
             .iter()
             .any(|action| matches!(action, Action::Propose { .. }))
     }
 
-    /// Plans again at this time at the latest.
-    pub(crate) fn look_at(&mut self, at: Now) {
-        self.next = Some(self.next.map_or(at, |next| next.min(at)));
+    /// Requests a new plan no later than `deadline`.
+    pub(crate) fn look_at(&mut self, deadline: Now) {
+        self.next = Some(self.next.map_or(deadline, |next| next.min(deadline)));
     }
 }

@@ -1,24 +1,25 @@
-//! The procedures that differ between deployments. Advice names no command that would not work where it is read.
+//! The advice to operators that differs between kinds of deployment, so that a message never
+//! suggests a command that would not work in the reader's deployment.
 
 use serde::Serialize;
 
-/// Who runs the nodes.
+/// How the nodes are deployed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Platform {
-    /// The registry, as processes.
+    /// The registry runs the nodes as local processes.
     #[default]
     Processes,
-    /// The registry, as Docker containers.
+    /// The registry runs the nodes as Docker containers.
     Docker,
-    /// The registry, as pods.
+    /// The registry runs the nodes as Kubernetes pods.
     Kubernetes,
-    /// The playbooks, or operators by hand.
+    /// The nodes are started by the Ansible playbooks, or manually.
     Machines,
 }
 
 impl Platform {
-    /// How to restore the chain from its disks and its backup.
+    /// Returns advice on how to restore the chain from its disks and its backup.
     pub(crate) fn restore(self) -> &'static str {
         match self {
             Self::Processes => "run `axolotl restore --dry-run`",
@@ -28,13 +29,13 @@ impl Platform {
         }
     }
 
-    /// How to delete a chain.
+    /// Returns advice on how to delete a chain.
     pub(crate) fn wipe(self) -> &'static str {
         match self {
             Self::Processes => {
                 "run `axolotl down --wipe` (in a checkout: `./scripts/stop-auto-scaling.sh --wipe`)"
             }
-            // The program does not run on macOS and Windows.
+            // Plain Docker commands are given too, as `axolotl` does not run on macOS and Windows.
             Self::Docker => {
                 "run `axolotl down --docker --wipe`. With Docker alone: `docker compose stop registry`, `docker rm -f` and \
                  `docker volume rm` for all that has the label org.axolotl.network, then `docker compose down -v` \
@@ -45,7 +46,7 @@ impl Platform {
         }
     }
 
-    /// How to restart nodes without their being replaced.
+    /// Returns advice on how to restart nodes so that the registry does not replace them.
     pub(crate) fn restart(self) -> &'static str {
         match self {
             Self::Processes => "with SIGKILL, or restart the chain with `axolotl down` and `up`",
@@ -57,7 +58,7 @@ impl Platform {
         }
     }
 
-    /// How to start a stopped node.
+    /// Returns advice on how to start a stopped node.
     pub(crate) fn start(self) -> &'static str {
         match self {
             Self::Processes | Self::Docker => {

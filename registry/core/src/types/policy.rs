@@ -1,25 +1,30 @@
-//! How a condition is declared. Each enum of conditions declares its own, beside their texts.
+//! The alerting policy of health conditions.
+//!
+//! A *condition* is a problem with a stable code, such as a fence or a warning. Its *policy* says
+//! how severe it is, when it raises which alert, and whether it fails `axolotl status --check`.
+//! Each enum of conditions declares the policies of its variants, next to their messages.
 
 use axolotl_common::registry_api::{CheckLevel, Coded, Notice, Severity};
 
-/// After a start, it takes some heartbeats until validators count as healthy.
+/// Default time for which a condition must last before it alerts. After the registry starts, it
+/// takes a few heartbeats until validators count as healthy, and that must not raise an alert.
 const DEFAULT_DELAY_S: u64 = 20;
 
-/// What follows from a condition.
+/// How a condition is reported: its severity, its alert, and the status checks that it fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy {
-    /// How much a person is needed.
+    /// How urgently the condition needs a person.
     pub severity: Severity,
-    /// How long it must last before it alerts.
+    /// How long the condition must last before it alerts, in seconds.
     pub delay_s: u64,
-    /// The weakest check that it fails.
+    /// The least strict mode of `axolotl status --check` that the condition fails.
     pub fails: Option<CheckLevel>,
-    /// Its Prometheus alert, which is also its section of the runbooks.
+    /// The name of the Prometheus alert, which is also the title of its section in the runbooks.
     pub alert: Option<&'static str>,
 }
 
 impl Policy {
-    /// An operator has chosen it, or need only know of it.
+    /// The policy for a condition that an operator has chosen, or only needs to know about.
     pub(crate) const INFO: Self = Self {
         severity: Severity::Info,
         delay_s: DEFAULT_DELAY_S,
@@ -27,6 +32,7 @@ impl Policy {
         alert: None,
     };
 
+    /// Returns the policy for a warning, which raises `alert` but fails no status check.
     pub(crate) const fn warning(alert: &'static str) -> Self {
         Self {
             severity: Severity::Warning,
@@ -35,7 +41,7 @@ impl Policy {
         }
     }
 
-    /// What pages a person also fails the check.
+    /// Returns the policy for a critical condition, which pages a person and fails every check.
     pub(crate) const fn critical(alert: &'static str) -> Self {
         Self {
             severity: Severity::Critical,
@@ -43,10 +49,12 @@ impl Policy {
         }
     }
 
+    /// Makes the condition alert only after it has lasted for `delay_s` seconds.
     pub(crate) const fn after(self, delay_s: u64) -> Self {
         Self { delay_s, ..self }
     }
 
+    /// Makes the condition fail both the ordinary and the strict status check.
     pub(crate) const fn fails_check(self) -> Self {
         Self {
             fails: Some(CheckLevel::Check),
@@ -54,6 +62,7 @@ impl Policy {
         }
     }
 
+    /// Makes the condition fail only the strict status check.
     pub(crate) const fn fails_strict(self) -> Self {
         Self {
             fails: Some(CheckLevel::Strict),
@@ -70,11 +79,11 @@ impl Policy {
     }
 }
 
-/// An entry of the [catalogue](crate::features::health::conditions).
+/// An entry in the [catalogue of conditions](crate::features::health::conditions).
 #[derive(Clone, Debug)]
 pub struct Declaration {
-    /// The code, with the data and text that the reference shows.
+    /// The condition's code, with example data and text for the reference documentation.
     pub sample: Notice,
-    /// What follows from it.
+    /// How the condition is reported.
     pub policy: Policy,
 }

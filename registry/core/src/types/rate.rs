@@ -1,51 +1,54 @@
-//! Rate limits for the requests of each caller.
+//! Rate limits for signed requests. Each known key has its own limit, and unknown keys share one.
 
 use crate::Now;
 
-/// Requests per second of one key, on average.
+/// Sustained rate of requests that one known key may make.
 pub const REQUESTS_PER_SECOND: f64 = 20.0;
-/// Requests of one key at once.
+/// Requests that one known key may make in a burst.
 pub const REQUEST_BURST: f64 = 100.0;
-/// Requests per second of all keys that the registry does not know, together.
+/// Sustained rate of requests that all unknown keys together may make.
 pub const UNKNOWN_PER_SECOND: f64 = 50.0;
-/// Requests at once of all keys that the registry does not know, together.
+/// Requests that all unknown keys together may make in a burst.
 pub const UNKNOWN_BURST: f64 = 200.0;
 
-/// A token bucket: it holds `burst` requests and regains `per_second`.
+/// A token bucket, in which each request costs one token.
 #[derive(Clone, Debug)]
 pub struct Bucket {
-    per_second: f64,
-    burst: f64,
-    left: f64,
-    at: Now,
+    refill_per_second: f64,
+    capacity: f64,
+    tokens: f64,
+    refilled_at: Now,
 }
 
 impl Bucket {
-    /// Returns a full bucket.
+    /// Returns a full bucket that holds `burst` tokens and regains `per_second`.
     pub fn new(per_second: f64, burst: f64) -> Self {
         Self {
-            per_second,
-            burst,
-            left: burst,
-            at: Now::ZERO,
+            refill_per_second: per_second,
+            capacity: burst,
+            tokens: burst,
+            refilled_at: Now::ZERO,
         }
     }
 
-    /// Returns the bucket of a known key.
+    /// Returns a full bucket with the limits for a known key.
     pub fn of_key() -> Self {
         Self::new(REQUESTS_PER_SECOND, REQUEST_BURST)
     }
 
-    /// Takes one request out, unless the bucket is empty.
+    /// Takes a token if one is available, and returns whether the request is allowed.
     pub fn take(&mut self, now: Now) -> bool {
-        let regained = now.saturating_sub(self.at).as_secs_f64() * self.per_second;
-        self.left = (self.left + regained).min(self.burst);
-        self.at = self.at.max(now);
-        let allowed = self.left >= 1.0;
-        if allowed {
-            self.left -= 1.0;
+        let elapsed = now.saturating_sub(self.refilled_at);
+        let refill = elapsed.as_secs_f64() * self.refill_per_second;
+        self.tokens = (self.tokens + refill).min(self.capacity);
+        // Never move the time back, or the same interval would be credited twice.
+        self.refilled_at = self.refilled_at.max(now);
+
+        let is_allowed = self.tokens >= 1.0;
+        if is_allowed {
+            self.tokens -= 1.0;
         }
-        allowed
+        is_allowed
     }
 }
 
@@ -54,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_burst_is_spent_and_regained() {
+    fn a_token_bucket_allows_a_burst_and_then_refills_at_its_rate() {
         let mut bucket = Bucket::new(2.0, 3.0);
         let at = Now::from_secs(9);
         let taken = (0..10).filter(|_| bucket.take(at)).count();

@@ -1,7 +1,7 @@
-//! Reasons for the state of nodes, and for actions that are not taken yet.
+//! Why a node is in its state, why a node is removed, and why the registry is fenced.
 //!
-//! A reason is a value: programs compare it or use its [code](axolotl_common::registry_api::Coded), people
-//! read its text. Texts are never compared.
+//! Programs compare these values or their [codes](axolotl_common::registry_api::Coded). The texts
+//! are for people only, and are never compared.
 
 use std::fmt;
 
@@ -20,11 +20,12 @@ use super::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Stop {
-    /// Somebody stopped the node.
+    /// A person stopped the node.
     ByHand,
-    /// Somebody stopped the node while no registry ran.
+    /// A person stopped the node while no registry was running.
+    #[serde(rename = "while_away")]
     WhileAway,
-    /// Somebody removed the node's container.
+    /// A person removed the node's container.
     Removed,
     /// The operator drained the node.
     Drained,
@@ -55,11 +56,11 @@ pub enum Removal {
     Silent,
     /// The node's volume cannot be trusted to vote.
     Unfit,
-    /// The node's chain contradicts a record of the authority: its data is evidence.
+    /// The node's chain contradicts a record of the authority. Its data is evidence of that.
     Conflict,
     /// The node signed two conflicting messages.
     Equivocated,
-    /// The node was replaced because its votes were lost.
+    /// The node was replaced because its votes did not reach the other validators.
     VotesLost,
     /// The node was a spare, fell behind, and makes no progress.
     Stalled,
@@ -81,7 +82,7 @@ impl fmt::Display for Removal {
     }
 }
 
-/// Why a node is in its state, or not yet in the desired one.
+/// Why a node is in its current state, or not yet in the desired one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
@@ -101,23 +102,27 @@ pub enum Reason {
     NotRegisteredYet,
     /// The node registered and has sent no heartbeat.
     NoHeartbeatYet,
-    /// This registry has not run for long enough to judge.
+    /// The node has sent no heartbeat since the registry started, which was too recently to judge.
+    #[serde(rename = "not_heard_yet")]
+    #[strum(serialize = "not_heard_yet")]
     NotHeardYet,
-    /// Age of the last heartbeat; `None` when there was none since the node was started.
+    /// The node's heartbeats have stopped.
     Silent {
-        /// Whole seconds.
+        /// Age of the last heartbeat in whole seconds; `None` if there was none since the node was
+        /// started.
         seconds: Option<u64>,
     },
-    /// The node is silent, for an unknown time.
+    /// The node's heartbeat is overdue. This has the code of [`Self::Silent`] but no duration, so
+    /// that plans with this reason do not differ from one second to the next.
     #[serde(rename = "silent")]
     #[strum(serialize = "silent")]
     Unheard,
-    /// As [`Self::Silent`], but the node's peers reach it.
+    /// The node's heartbeats have stopped, but its peers still reach it.
     ReachedByPeers {
-        /// Whole seconds.
+        /// Age of the last heartbeat, as in [`Self::Silent`].
         seconds: Option<u64>,
     },
-    /// Somebody stopped the node.
+    /// A person stopped the node.
     Stopped {
         /// How the node was stopped.
         how: Stop,
@@ -126,7 +131,7 @@ pub enum Reason {
     StoppedByRegistry,
     /// The node was not started yet.
     NotStartedYet,
-    /// The container is gone, and a compose file is to create it.
+    /// The node's container is gone, and only Docker Compose can create it again.
     NoContainer,
     /// The process ended, or could not be started.
     Exited {
@@ -164,15 +169,16 @@ pub enum Reason {
     JustCaughtUp,
     /// The node is some blocks behind.
     Behind,
-    /// The node's release does not speak with that of every validator, or lacks a fork of the chain.
+    /// The node's release does not share a protocol version with every validator, or does not
+    /// support a fork that the chain has activated.
     OtherProtocol,
-    /// The node's data directory vanished while it runs.
+    /// The node's data directory vanished while the node was running.
     DataLost,
 }
 
 impl Reason {
-    /// Returns the reason for a node that is down, by the end of its instance and the number of crashes in a
-    /// row.
+    /// Returns the reason for a node that is down, given why its instance ended and how often it
+    /// has crashed in a row.
     pub(crate) fn of_end(end: &EndCause, crashes: u32) -> Self {
         match end {
             EndCause::Stopped(stop) => Self::Stopped { how: *stop },
@@ -185,7 +191,7 @@ impl Reason {
     }
 }
 
-fn silence(f: &mut fmt::Formatter<'_>, seconds: Option<u64>) -> fmt::Result {
+fn write_heartbeat_age(f: &mut fmt::Formatter<'_>, seconds: Option<u64>) -> fmt::Result {
     match seconds {
         Some(seconds) => write!(f, "no heartbeat for {seconds} s"),
         None => f.write_str("its process was not seen by this registry"),
@@ -203,10 +209,10 @@ impl fmt::Display for Reason {
             Self::NotRegisteredYet => f.write_str("started, not registered yet"),
             Self::NoHeartbeatYet => f.write_str("registered, no heartbeat yet"),
             Self::NotHeardYet => f.write_str("no heartbeat since the registry started"),
-            Self::Silent { seconds } => silence(f, *seconds),
+            Self::Silent { seconds } => write_heartbeat_age(f, *seconds),
             Self::Unheard => f.write_str("no heartbeat"),
             Self::ReachedByPeers { seconds } => {
-                silence(f, *seconds)?;
+                write_heartbeat_age(f, *seconds)?;
                 f.write_str(", but reachable by its peers")
             }
             Self::Stopped { how } => how.fmt(f),
@@ -241,69 +247,73 @@ impl fmt::Display for Reason {
     }
 }
 
-/// Why the registry must not act on nodes or validators at all.
+/// Why the registry must not change nodes or the validator set. In most cases its store may be
+/// stale, or another registry may be active.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum Fence {
-    /// A node showed a genesis although the store has none.
+    /// A node has reported a genesis although the store has none.
     ForeignGenesis {
         /// Hash of that genesis.
         genesis: Hash,
-        /// Decides the advice.
+        /// Selects the advice in the message.
         platform: Platform,
     },
     /// The store is older than the chain.
     OldStore {
-        /// Epoch that validators report, and that was never signed here.
+        /// An epoch that validators report, and that was never signed with this store.
         reported: Epoch,
     },
-    /// Validators have met a registry that this store does not know.
+    /// Validators refuse this registry, because they have accepted a registry start that this store
+    /// does not know.
     Refused {
-        /// These validators, and the counter of the start that each has met.
+        /// Each such validator, with the counter of the start that it has accepted.
         by: Vec<(NodeId, u64)>,
     },
-    /// This start does not hold the lease, so that another one may.
+    /// This registry does not hold the lease, so another one may hold it.
     NoLease,
-    /// No validator reports although some run.
+    /// No validator sends heartbeats although some are running, so the registry appears to be cut
+    /// off from them.
     CutOff,
-    /// Everything is being stopped.
+    /// All managed nodes are being stopped.
     ShuttingDown,
-    /// The runtime holds node data of a chain, and the store has no genesis.
+    /// The runtime holds node data of an existing chain, but the store has no genesis.
     OrphanedData {
         /// Labels of those nodes.
         nodes: Vec<NodeId>,
-        /// Decides the advice.
+        /// Selects the advice in the message.
         platform: Platform,
     },
     /// The store was restored or adopted, and may be older than the chain.
     TakeOverNeeded,
-    /// The archive has an epoch that no node of this site has reached.
+    /// This site is an outdated copy: its backup archive has an epoch that none of its nodes has
+    /// reached.
     OldCopy {
-        /// That epoch.
+        /// The archive's epoch.
         epoch: Epoch,
-        /// Its timeline, if that is later too.
+        /// The archive's timeline, if that is also later than the site's.
         timeline: Option<Epoch>,
-        /// Decides the advice.
+        /// Selects the advice in the message.
         platform: Platform,
     },
-    /// The nodes and the archive have different blocks.
+    /// The nodes and the backup archive have different blocks.
     Forked {
         /// A height at which they differ.
         height: Height,
-        /// Decides the advice.
+        /// Selects the advice in the message.
         platform: Platform,
     },
 }
 
 impl Fence {
-    /// Declares each fence as a condition.
+    /// Returns the alerting policy of each fence, with an example of it for the documentation.
     pub fn declarations(platform: Platform) -> Vec<Declaration> {
-        let (node, epoch) = (NodeId::numbered, Epoch(4));
-        let (fenced, blocked) = (
-            Policy::critical("AxolotlRegistryFenced"),
-            Policy::critical("AxolotlHealingBlocked"),
-        );
+        let fenced = Policy::critical("AxolotlRegistryFenced");
+        let blocked = Policy::critical("AxolotlHealingBlocked");
+        let node = NodeId::numbered;
+        let epoch = Epoch(4);
+
         vec![
             fenced.of(&Self::ForeignGenesis {
                 genesis: Hash([7; 32]),
@@ -324,7 +334,7 @@ impl Fence {
                 platform,
             }),
             blocked.of(&Self::NoLease),
-            // A restore takes over by itself once its nodes run.
+            // Delay this alert, because a restore does the takeover itself once its nodes run.
             blocked.after(300).of(&Self::TakeOverNeeded),
             Policy::critical("AxolotlOrphanedData").of(&Self::OrphanedData {
                 nodes: vec![node(5), node(6)],
@@ -334,7 +344,7 @@ impl Fence {
         ]
     }
 
-    /// Whether the nodes' data is at fault, and not the registry's.
+    /// Returns whether the nodes' data must be restored, rather than the registry's store.
     pub fn needs_restore(&self) -> bool {
         matches!(self, Self::OldCopy { .. } | Self::Forked { .. })
     }
@@ -388,8 +398,8 @@ impl fmt::Display for Fence {
             ),
             Self::Refused { by } => {
                 f.write_str("validators reject this registry: ")?;
-                for (place, (label, start)) in by.iter().enumerate() {
-                    let comma = if place == 0 { "" } else { ", " };
+                for (index, (label, start)) in by.iter().enumerate() {
+                    let comma = if index == 0 { "" } else { ", " };
                     write!(f, "{comma}{label} has seen registry start {start}")?;
                 }
                 f.write_str(

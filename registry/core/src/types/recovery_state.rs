@@ -1,4 +1,15 @@
 //! The stored part of recoveries.
+//!
+//! A *recovery* replaces lost validators when too few remain for a quorum. The registry asks the
+//! remaining validators, the *survivors*, to *seal* the epoch: to promise that they will never vote
+//! in it again. Each reports its head and lock in a signed *statement*. From the statements the
+//! registry makes a *draft* of the next epoch record, which it signs once enough nodes have
+//! *staged* the draft on their disks.
+//!
+//! Each attempt has a *ballot*, which serves as a fencing token. It consists of the registry's
+//! *start*, which identifies one run of the registry, and the number of the attempt in that run.
+//!
+//! In a *takeover*, an operator lets this registry replace a lost one.
 
 use std::collections::BTreeMap;
 
@@ -10,62 +21,73 @@ use serde::{Deserialize, Serialize};
 
 use crate::mutant;
 
-/// A recovery that is under way: a start of the registry that finds it continues it.
+/// The recovery attempt in progress. It is stored so that a restarted registry continues it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryIntent {
     /// Ballot of the attempt.
     pub ballot: Ballot,
     /// All epochs up to this one are to be sealed.
     pub epoch: Epoch,
-    /// Whether members were ordered to seal: then some may have.
+    /// Whether validators were ordered to seal, so that some of them may have sealed.
+    #[serde(rename = "sealing")]
     pub sealing: bool,
-    /// Whether a quorum of unsealed members seems to be back: every node is asked whether it sealed.
+    /// Whether a quorum seems to be back, so that the validators are being asked whether they have
+    /// sealed. If a quorum has not, the attempt is abandoned.
+    #[serde(rename = "asking")]
     pub asking: bool,
-    /// Whether the operator allows a margin below that of `RECOVERY_TRUST`.
+    /// Whether the operator trusts the survivors, although they are fewer than `RECOVERY_TRUST`
+    /// requires.
+    #[serde(rename = "consent")]
     pub consent: bool,
     /// Whether the operator accepts that final blocks may be lost.
     pub forced: bool,
-    /// Whether this is a take-over: the draft that an earlier registry staged is used unchanged.
+    /// Whether this is a takeover. A draft that was staged for an earlier registry is then used
+    /// unchanged.
     pub take_over: bool,
 }
 
-/// Where a store comes from. Only the chain's own may seal, replace or delete: any other may be older than the chain.
+/// Where a store comes from. Only a registry with the chain's own store may seal, replace or delete
+/// nodes, because any other store may be older than the chain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StoreProvenance {
-    /// The store formed the genesis, or has taken over.
+    /// The genesis was formed with this store, or a takeover has confirmed the store.
     #[default]
     Own,
-    /// From a backup; it needs a take-over.
+    /// The store was restored from a backup, and needs a takeover.
     Restored,
-    /// From a genesis. It needs a take-over unless a quorum accepts it, which only validators do that never had a registry.
+    /// The store was built from the genesis of an existing chain. It needs a takeover unless a
+    /// quorum accepts it, which validators do only if they have never had a registry.
     Adopted,
 }
 
 impl StoreProvenance {
-    /// Whether the registry may only start nodes.
+    /// Returns whether the store may be older than the chain. The registry may then do nothing but
+    /// start nodes.
     pub fn is_unconfirmed(self) -> bool {
         self != Self::Own && !mutant!(RestoredActs)
     }
 }
 
-/// Intent and ballots: one value, replaced as a whole.
+/// The recovery in progress and the ballots so far. This is one value in the store, and is always
+/// replaced as a whole.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BallotState {
-    /// The recovery under way.
+    /// The recovery attempt in progress.
     pub intent: Option<RecoveryIntent>,
-    /// The highest ballot of each start that is known to have opened one.
+    /// The highest ballot of each registry start that is known to have opened one.
     pub ballots: Vec<Ballot>,
-    /// Set when an attempt was given up whose members may be sealed up to this epoch: they vote again once
-    /// the epoch in force is above it.
+    /// The epoch up to which validators may have sealed for an attempt that was then abandoned.
+    /// They can vote again only once a higher epoch is in force.
+    #[serde(rename = "heal_above")]
     pub heal_above: Option<Epoch>,
-    /// Approvals of a loss of data by holders of offline keys; part of the record that follows.
+    /// Approvals of a data loss by the holders of offline keys. They go into the recovery's record.
     #[serde(default)]
     pub approvals: Vec<Approval>,
     /// Where the store comes from.
     #[serde(default)]
     pub provenance: StoreProvenance,
-    /// Whether it counts as restored because it was found to lack writes.
+    /// Whether the store counts as restored because it was found to have lost writes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lost_writes: bool,
 }
@@ -76,48 +98,66 @@ impl BallotState {
         self.ballots.iter().max().copied()
     }
 
-    /// Whether this store opened a ballot, or learned it in a take-over.
+    /// Returns whether `ballot` was opened with this store, or was learned in a takeover.
     pub fn knows(&self, ballot: &Ballot) -> bool {
-        let of_start = self.ballots.iter().filter(|b| b.start == ballot.start);
-        of_start.max().is_some_and(|highest| ballot <= highest)
+        self.highest_ballot_of(ballot.start)
+            .is_some_and(|highest| ballot <= highest)
     }
 
-    /// Records a ballot.
+    /// Records a ballot, unless a higher one of the same registry start is known.
     pub fn note(&mut self, ballot: Ballot) {
-        match self.ballots.iter_mut().find(|b| b.start == ballot.start) {
+        let of_same_start = self
+            .ballots
+            .iter_mut()
+            .find(|known| known.start == ballot.start);
+        match of_same_start {
             Some(known) => *known = (*known).max(ballot),
             None => self.ballots.push(ballot),
         }
     }
 
-    /// Returns the next ballot of a start.
+    /// Returns the ballot for the next attempt of a registry start.
     pub fn next(&self, start: RegistryStart) -> Ballot {
-        let last = self.ballots.iter().filter(|b| b.start == start).max();
+        let last_attempt = self
+            .highest_ballot_of(start)
+            .map_or(0, |ballot| ballot.attempt);
         Ballot {
             start,
-            attempt: last.map_or(0, |ballot| ballot.attempt) + 1,
+            attempt: last_attempt + 1,
         }
     }
 
-    /// Returns this ledger with an attempt opened and its ballot recorded.
-    pub fn with(&self, intent: RecoveryIntent) -> Self {
-        let mut ledger = self.clone();
-        ledger.note(intent.ballot);
-        ledger.intent = Some(intent);
-        ledger
+    fn highest_ballot_of(&self, start: RegistryStart) -> Option<&Ballot> {
+        self.ballots
+            .iter()
+            .filter(|ballot| ballot.start == start)
+            .max()
     }
 
-    /// Returns this ledger without what a start of the registry opened.
+    /// Returns a copy in which `intent` is the attempt in progress, and its ballot is recorded.
+    pub fn with(&self, intent: RecoveryIntent) -> Self {
+        let mut state = self.clone();
+        state.note(intent.ballot);
+        state.intent = Some(intent);
+        state
+    }
+
+    /// Returns a copy without the ballots of a registry start, and without the attempt in progress
+    /// if that start opened it.
     pub fn without(&self, start: RegistryStart) -> Self {
-        let opened = self
+        let has_open_attempt = self
             .intent
             .is_some_and(|intent| intent.ballot.start == start);
-        let mut ledger = if opened { self.closed() } else { self.clone() };
-        ledger.ballots.retain(|ballot| ballot.start != start);
-        ledger
+        let mut state = if has_open_attempt {
+            self.closed()
+        } else {
+            self.clone()
+        };
+        state.ballots.retain(|ballot| ballot.start != start);
+        state
     }
 
-    /// Returns this ledger without an intent.
+    /// Returns a copy without the attempt in progress, and without the approvals for it.
     pub fn closed(&self) -> Self {
         Self {
             intent: None,
@@ -127,13 +167,13 @@ impl BallotState {
     }
 }
 
-/// The durable state of recoveries.
+/// Everything in the store that recoveries depend on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DurableRecoveryState {
-    /// All starts of the store, oldest first; the last one is this process.
+    /// All registry starts on this store, oldest first. The last one is this process.
     pub starts: Vec<RegistryStart>,
-    /// Intent and ballots.
+    /// The recovery in progress and the ballots so far.
     pub ledger: BallotState,
-    /// The last statement of each sealed member. Statements stay usable when their authors are lost.
+    /// The last statement of each sealed validator. It stays usable even if its author is lost.
     pub statements: BTreeMap<PublicKey, SignedStatement>,
 }

@@ -1,4 +1,4 @@
-//! Refusals of calls, and the choice of a node's label.
+//! Why the registry refuses a call, and how it chose the label of a node that registers.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ use strum::{IntoStaticStr, VariantNames};
 use super::{owner_refusal::OwnerRefusal, reason::Fence, rights::MAX_TOKENS, text::names};
 use crate::{MAX_NODES_KNOWN, features::maintenance::types::MaintenanceRefusal};
 
-/// Why a node's call is refused.
+/// Why a call of a node or of an operator is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames, thiserror::Error)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
@@ -22,7 +22,7 @@ pub enum CallRefusal {
     Invalid {
         /// Name of the field.
         field: &'static str,
-        /// Fault of the value.
+        /// What is wrong with the value.
         fault: RequestFieldFault,
     },
     /// The key is new and came without a token that admits it.
@@ -51,6 +51,7 @@ pub enum CallRefusal {
         /// Label of the earlier key.
         node: NodeId,
         /// Label of the new key.
+        #[serde(rename = "now")]
         now: NodeId,
     },
     /// No token has this id.
@@ -59,7 +60,7 @@ pub enum CallRefusal {
         /// The id.
         id: TokenId,
     },
-    /// Too many tokens for validators are valid.
+    /// The limit on valid validator tokens is reached.
     #[error("the limit of {MAX_TOKENS} valid validator tokens is reached; revoke one first")]
     TooManyTokens,
     /// The key is new, and the call is not a registration.
@@ -70,20 +71,20 @@ pub enum CallRefusal {
     NotYours {
         /// The label in the call.
         claimed: NodeId,
-        /// The label of the key.
+        /// The label of the key that signed the call, if it has one.
         known_as: Option<NodeId>,
     },
-    /// The call was seen before, or a newer one has arrived.
+    /// The call is a replay, or a newer call has already arrived.
     #[error("{what} {got} is not above the previous one, {last}")]
     Replay {
-        /// Name of the number.
+        /// Name of the counter that must grow from call to call.
         what: &'static str,
         /// Value in the call.
         got: u64,
-        /// Last value.
+        /// Value in the last accepted call.
         last: u64,
     },
-    /// Another incarnation than the registered one.
+    /// The call has another incarnation than the one with which the node registered.
     #[error(
         "incarnation {got} is not the registered one, {known}; a lower one means that the data directory was rolled back, a \
          higher one must register first"
@@ -94,7 +95,7 @@ pub enum CallRefusal {
         /// Value on record.
         known: u64,
     },
-    /// Another process of the key was started as often, or more often.
+    /// Another process has registered this key with the same or a higher incarnation.
     #[error(
         "{label} is or was running as another process, at start {known} of its data directory; this one is at start {got}, so \
          its directory was rolled back or is a copy: if both exist, stop the copy and never start it again"
@@ -107,7 +108,7 @@ pub enum CallRefusal {
         /// Value on record.
         known: u64,
     },
-    /// The key moved to another data directory.
+    /// The key is registered with another data directory.
     #[error("this key belongs to another volume; a new data directory needs a new key")]
     OtherVolume,
     /// The volume is that of another node.
@@ -116,7 +117,7 @@ pub enum CallRefusal {
         /// The other node.
         node: NodeId,
     },
-    /// The label belongs to a living node.
+    /// The label belongs to a live node with another key.
     #[error(
         "{node} is in use by a live node with another key; choose another NODE_ID, or leave it unset"
     )]
@@ -124,13 +125,13 @@ pub enum CallRefusal {
         /// The label.
         node: NodeId,
     },
-    /// Two nodes want to lead the genesis.
+    /// A second node asks to be the leader of the genesis.
     #[error("{node} already claims to be the leader; set IS_LEADER on one node only")]
     TwoLeaders {
-        /// The node that claimed it first.
+        /// The node that asked first.
         node: NodeId,
     },
-    /// A genesis was shown although this store has none.
+    /// The node reports a genesis although this store has none.
     #[error(
         "a chain with genesis {genesis} exists, but this registry's store is empty: restore the store, or adopt the chain \
          (axolotl registry adopt); no second genesis will be formed"
@@ -142,18 +143,18 @@ pub enum CallRefusal {
     /// The node follows another chain.
     #[error("genesis {got} is not {known}, the genesis of this registry's chain")]
     OtherChain {
-        /// Genesis hash that the node showed.
+        /// Genesis hash that the node reported.
         got: Hash,
         /// Genesis hash of this chain.
         known: Hash,
     },
-    /// Too many nodes are on record.
+    /// The limit on registered nodes is reached.
     #[error(
         "too many registered nodes (at most {MAX_NODES_KNOWN}, with a lower limit for those not eligible as validators); \
          `DELETE /nodes/<label>` removes one"
     )]
     Full,
-    /// The desired number is out of range.
+    /// The requested number of validators is out of range.
     #[error("target_nodes {target} is outside of MIN_NODES {min} to MAX_NODES {max}")]
     Limits {
         /// Number in the request.
@@ -212,7 +213,7 @@ pub enum CallRefusal {
     /// The blocks whose loss is to be accepted are not missing.
     #[error("none of these blocks is known to be missing; see `axolotl status`")]
     NothingMissing,
-    /// Nothing is kept of this node.
+    /// No data is retained for a removed node with this label.
     #[error("no data is retained for a removed node {node}; GET /status lists the retained data")]
     NothingKept {
         /// The label.
@@ -223,10 +224,10 @@ pub enum CallRefusal {
     DataNeeded {
         /// Label of the node.
         node: NodeId,
-        /// What needs it.
+        /// What the data is needed for.
         why: crate::features::history::types::KeptFor,
     },
-    /// Another process with this key lives.
+    /// Another process with this key and volume is still running.
     #[error(
         "{node} is running in another process with the same key and volume; a copied data directory must not run twice. If \
          that process is gone, retry in a few seconds"
@@ -235,12 +236,12 @@ pub enum CallRefusal {
         /// The key's label.
         node: NodeId,
     },
-    /// The change would leave no quorum, or cannot be finalised.
+    /// The node may not leave: no quorum would remain, or the change could not be finalised.
     #[error("{label} may not leave: {lack}")]
     Quorum {
         /// Label of the node.
         label: NodeId,
-        /// The arithmetic.
+        /// Which quorum is lacking, with the numbers.
         lack: crate::types::plan::QuorumLack,
     },
     /// Restarting a validator would stop the chain.
@@ -248,10 +249,10 @@ pub enum CallRefusal {
         "restarting a validator would halt the chain: {lack}; add a validator temporarily, or accept the downtime with --allow-stop"
     )]
     UpgradeStopsChain {
-        /// The arithmetic.
+        /// How many validators would vote during the restart, and how many must.
         lack: crate::types::plan::QuorumLack,
     },
-    /// This registry runs no node.
+    /// This registry manages no node.
     #[error("this registry manages no node that could be upgraded")]
     NothingToUpgrade,
     /// Every node was started with this release.
@@ -262,16 +263,16 @@ pub enum CallRefusal {
         /// The release.
         release: String,
     },
-    /// Another upgrade is under way.
+    /// Another upgrade is in progress.
     #[error("the upgrade to {release} is in progress; abort it first")]
     UpgradeUnderWay {
-        /// Its release.
+        /// The release of that upgrade.
         release: String,
     },
-    /// There is no upgrade of which the operator could want this.
+    /// No upgrade is in a phase in which it can be paused, resumed or aborted as requested.
     #[error("no upgrade is in a state that allows this; GET /status shows the last one")]
     NoUpgrade,
-    /// A node cannot go back to the earlier release.
+    /// A node cannot be rolled back, because the earlier release cannot read its data any more.
     #[error(
         "the data of {node} now has format {found}, and the previous release supports up to {known}: it cannot be rolled back; \
          upgrade to a newer release instead"
@@ -284,12 +285,14 @@ pub enum CallRefusal {
         /// Newest format that the earlier release knows.
         known: u32,
     },
-    /// The chain has activated a fork that the earlier release cannot follow.
+    /// A rollback is impossible: the chain has activated a fork that the earlier release lacks.
     #[error(
         "the chain has activated {fork}, and the previous release supports forks up to {known}: rollback is not possible; \
          cancel the activation if its height has not been reached (`axolotl registry forks --cancel`), or upgrade to a newer \
          release"
     )]
+    #[serde(rename = "fork_between")]
+    #[strum(serialize = "fork_between")]
     ForkBetween {
         /// The fork.
         fork: Fork,
@@ -315,17 +318,20 @@ pub enum CallRefusal {
         /// Lowest possible height.
         earliest: Height,
     },
-    /// The chain cannot change its forks like this.
+    /// The requested change of forks is invalid.
     #[error("{fault}")]
     ForkRefused {
         /// Cause.
         fault: ForkChangeFault,
     },
-    /// The chain has a parameter record that the earlier release cannot follow.
+    /// A rollback is impossible: the chain has changed its parameters, which the earlier release
+    /// does not support.
     #[error(
         "the chain has changed its parameters, which the previous release does not support: rollback is not possible; \
          upgrade to a newer release"
     )]
+    #[serde(rename = "params_between")]
+    #[strum(serialize = "params_between")]
     ParamsBetween,
     /// Validators run a release that does not know parameter records.
     #[error(
@@ -346,7 +352,7 @@ pub enum CallRefusal {
         /// Lowest height that can be named.
         earliest: Height,
     },
-    /// The chain cannot change its parameters like this.
+    /// The requested change of parameters is invalid.
     #[error("{fault}")]
     ParamsRefused {
         /// Cause.
@@ -358,22 +364,22 @@ pub enum CallRefusal {
         /// Cause.
         why: OwnerRefusal,
     },
-    /// A proposal about something else is open.
+    /// Another proposal is still open.
     #[error(
         "proposal {epoch} ({change}) is open, and only one can be; wait for it, or withdraw it with `axolotl registry owners withdraw`"
     )]
     ProposalOpen {
-        /// Number of its record.
+        /// Epoch of the open proposal's record.
         epoch: Epoch,
-        /// What it changes.
+        /// What the open proposal changes.
         change: String,
     },
-    /// Another record waits for a block, or the registry must sign none.
+    /// No record can be signed now: another one is not yet in a block, or the registry is fenced.
     #[error(
         "a validator set change is in progress, or this registry is fenced; GET /status shows why, and when to retry"
     )]
     ValidatorsChange,
-    /// The caller makes too many calls.
+    /// The caller has exceeded its rate limit.
     #[error("too many requests; retry in a second")]
     TooMany,
     /// The registry cannot start the node.
@@ -384,13 +390,13 @@ pub enum CallRefusal {
         /// Label of the node.
         node: NodeId,
     },
-    /// The node runs.
+    /// The node is already running.
     #[error("{node} is already running")]
     AlreadyRunning {
         /// Label of the node.
         node: NodeId,
     },
-    /// The registry starts no node at present.
+    /// The registry is fenced, and so must not start a node.
     #[error("no node can be started: {why}")]
     StartFenced {
         /// The reason.
@@ -408,7 +414,7 @@ pub enum CallRefusal {
     Maintenance(#[from] MaintenanceRefusal),
 }
 
-/// A fault in a field of a call.
+/// What is wrong with a field of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames, thiserror::Error)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
@@ -418,6 +424,8 @@ pub enum RequestFieldFault {
     Missing,
     /// Another field of the call excludes this one.
     #[error("cannot be combined with `{other}`; make two calls")]
+    #[serde(rename = "beside")]
+    #[strum(serialize = "beside")]
     Beside {
         /// The other field.
         other: &'static str,
@@ -440,12 +448,12 @@ pub enum RequestFieldFault {
         /// Most entries.
         max: usize,
     },
-    /// The field has a wrong number of entries.
+    /// The field's value, or its number of entries, is out of range.
     #[error("expected {min} to {max}")]
     Count {
-        /// Fewest entries.
+        /// Lower bound.
         min: usize,
-        /// Most entries.
+        /// Upper bound.
         max: usize,
     },
     /// The number is above its bound.
@@ -460,16 +468,16 @@ pub enum RequestFieldFault {
     /// An observer cannot lead.
     #[error("an observer cannot be the leader")]
     ObserverLeads,
-    /// Starts are counted from 1.
+    /// The field counts starts, which begin at 1, but is 0.
     #[error("counts starts, so must be at least 1")]
     Zero,
-    /// The text is no libp2p TCP address.
+    /// The text is not a libp2p TCP address.
     #[error("{address:?} is not of the form /ip4/…/tcp/…, /ip6/…/tcp/… or /dns4/…/tcp/…")]
     Address {
         /// The address as it was sent.
         address: String,
     },
-    /// The text is no URL of this form.
+    /// The text is not an HTTP or HTTPS URL that consists of a host and a port.
     #[error("expected http://host:port or https://host:port")]
     Url,
     /// The text is too long, or has characters that are not allowed.
@@ -478,7 +486,7 @@ pub enum RequestFieldFault {
         /// Most characters.
         max: usize,
     },
-    /// No registry can have been started, or have tried, so often.
+    /// The number of registry starts or recovery attempts is implausibly high.
     #[error("exceeds any plausible number of registry starts or attempts")]
     NotCredible,
 }
@@ -487,13 +495,16 @@ pub enum RequestFieldFault {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 pub enum LabelOrigin {
-    /// The node keeps its label.
+    /// The node was already registered, and keeps its label.
+    #[serde(rename = "back")]
     Back,
-    /// The node keeps its label, although it requested another one.
+    /// The node was already registered, and keeps its label although it requested another one.
+    #[serde(rename = "back_as")]
     BackAs {
         /// Label of the node.
         label: NodeId,
         /// Requested label.
+        #[serde(rename = "wished")]
         wished: NodeId,
     },
     /// The node gets the next free label.
@@ -502,23 +513,27 @@ pub enum LabelOrigin {
         label: NodeId,
     },
     /// The node gets the label that it requested.
+    #[serde(rename = "as_wished")]
     AsWished {
         /// Label of the node.
         label: NodeId,
     },
-    /// The node gets the next free label: its data directory is new, and the requested label belongs to the
-    /// old one.
+    /// The node gets the next free label, because its data directory is new, and the requested
+    /// label belongs to the key of the old directory.
     NewDirectory {
         /// Label of the node.
         label: NodeId,
         /// Requested label.
+        #[serde(rename = "wished")]
         wished: NodeId,
     },
-    /// The node gets the next free label: the requested one, or its number, is taken or reserved.
+    /// The node gets the next free label, because the requested label or its number is taken or
+    /// reserved.
     NumberTaken {
         /// Label of the node.
         label: NodeId,
         /// Requested label.
+        #[serde(rename = "wished")]
         wished: NodeId,
     },
 }
@@ -527,20 +542,30 @@ impl fmt::Display for LabelOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Back => f.write_str("welcome back"),
-            Self::BackAs { label, wished } => write!(f, "welcome back as {label}, not {wished}"),
+            Self::BackAs {
+                label,
+                wished: requested,
+            } => write!(f, "welcome back as {label}, not {requested}"),
             Self::Assigned { label } => write!(f, "welcome, you are {label}"),
             Self::AsWished { label } => write!(f, "welcome, {label}"),
-            Self::NewDirectory { label, wished } => write!(
+            Self::NewDirectory {
+                label,
+                wished: requested,
+            } => write!(
                 f,
-                "{wished} belonged to another key; with this data directory you are {label}"
+                "{requested} belonged to another key; with this data directory you are {label}"
             ),
-            Self::NumberTaken { label, wished } => {
-                write!(f, "{wished} is not available, you are {label}")
+            Self::NumberTaken {
+                label,
+                wished: requested,
+            } => {
+                write!(f, "{requested} is not available, you are {label}")
             }
         }
     }
 }
 
+/// Returns the end of the message of [`CallRefusal::NotYours`], which names the key's real label.
 fn known_as_text(label: &Option<NodeId>) -> String {
     label
         .as_ref()
@@ -553,8 +578,10 @@ fn known_as_text(label: &Option<NodeId>) -> String {
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum RecoveryRefusal {
-    /// The request asks for neither decision, or for both.
+    /// The request must either accept data loss or ask for a takeover, but does both or neither.
     #[error("specify exactly one of \"accept_data_loss\":true and \"take_over\":true")]
+    #[serde(rename = "one_thing")]
+    #[strum(serialize = "one_thing")]
     OneThing,
     /// The genesis is not formed, so there is nothing to recover.
     #[error("there is no chain yet")]
@@ -582,19 +609,21 @@ pub enum RecoveryRefusal {
     QuorumLives {
         /// Validators that are alive and unsealed.
         alive: usize,
-        /// Validators.
+        /// Size of the validator set.
         n: usize,
         /// Quorum of the epoch.
         quorum: usize,
     },
-    /// The recovery runs by itself, and safely.
+    /// No decision is needed: there are enough survivors for an automatic recovery without loss.
     #[error(
         "{survivors} of {n} validators are reachable and {needed} are required: recovery runs automatically, without data loss"
     )]
+    #[serde(rename = "condition_holds")]
+    #[strum(serialize = "condition_holds")]
     ConditionHolds {
         /// Validators that can be reached.
         survivors: usize,
-        /// Validators.
+        /// Size of the validator set.
         n: usize,
         /// Survivors needed.
         needed: usize,
@@ -621,13 +650,13 @@ pub enum RecoveryRefusal {
         "none of the {n} validators is reachable: recovery needs at least one survivor; without their data, continue from a snapshot"
     )]
     NobodyReached {
-        /// Validators.
+        /// Size of the validator set.
         n: usize,
     },
-    /// The nodes do not refuse this registry.
+    /// No takeover is needed, because the validators do not refuse this registry.
     #[error("this registry is not fenced: there is nothing to take over")]
     NotRefused,
-    /// Too few members have answered.
+    /// Too few validators have answered for a takeover.
     #[error(
         "a takeover requires responses from {needed} of {n} validators, to overlap with every earlier recovery, and has \
          {have}; bring more of them back, or accept data loss"
@@ -635,7 +664,7 @@ pub enum RecoveryRefusal {
     TooFewAnswer {
         /// Validators that have answered.
         have: usize,
-        /// Validators.
+        /// Size of the validator set.
         n: usize,
         /// Answers needed.
         needed: usize,
@@ -657,7 +686,8 @@ pub enum RecoveryRefusal {
     Fenced(Fence),
 }
 
-/// Names the narrowest approval that suffices.
+/// Returns the message of [`RecoveryRefusal::NotApproved`]. It gives the command for the narrowest
+/// approval that suffices: that of a forced recovery, or of disowning one timeline.
 fn missing_approvals(epoch: Epoch, timeline: Option<Epoch>) -> String {
     let approvers = "the offline keys and the owners, where the chain has any";
     match timeline {

@@ -1,4 +1,4 @@
-//! Why the chain is halted, and the one action that ends that.
+//! The advice to an operator whose chain has halted: the cause, and the one action that fixes it.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -6,7 +6,7 @@ use axolotl_common::{NodeId, Zone};
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
-/// What an operator does about a halt. None of these loses data.
+/// What an operator should do about a halt. None of these remedies loses data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
@@ -15,7 +15,7 @@ pub enum Remedy {
     SwitchOn {
         /// The zones.
         zones: Vec<Zone>,
-        /// Whether any one of them completes the quorum.
+        /// Whether switching on any one of the zones restores the quorum.
         any: bool,
     },
     /// Validators do not respond.
@@ -23,14 +23,15 @@ pub enum Remedy {
         /// Their labels.
         nodes: Vec<NodeId>,
     },
-    /// Somebody stopped validators that the registry runs.
+    /// Managed validators were stopped manually.
     StartNodes {
         /// Their labels.
         nodes: Vec<NodeId>,
     },
     /// Validators have failed with a full disk.
     FreeSpace {
-        /// Their zones, or else their labels.
+        /// The zone of each such validator, or its label if it has no zone.
+        #[serde(rename = "places")]
         places: Vec<String>,
     },
     /// Validators report that they are hung.
@@ -48,35 +49,43 @@ pub enum Remedy {
         /// Their labels.
         nodes: Vec<NodeId>,
     },
-    /// A quorum runs, and decides nothing.
+    /// A quorum of validators is running, but decides no block.
     CheckNetwork,
 }
 
 impl Remedy {
-    /// Returns the remedy for validators that do not respond, of which the quorum lacks `missing`. Each comes with its zone if no
-    /// other node responds there.
+    /// Returns the remedy for validators that do not respond, of which `missing` must return to
+    /// restore the quorum.
+    ///
+    /// A validator in `silent` comes with its zone only if no other node responds there, which
+    /// suggests that the whole zone is down.
     pub fn for_silent(silent: Vec<(NodeId, Option<Zone>)>, missing: usize) -> Self {
-        let mut seats = BTreeMap::<Zone, usize>::new();
-        for zone in silent.iter().filter_map(|(_, zone)| zone.clone()) {
-            *seats.entry(zone).or_default() += 1;
-        }
         if missing == 0 || silent.is_empty() {
             return Self::CheckNetwork;
         }
-        if seats.values().sum::<usize>() < missing.min(silent.len()) {
+
+        let mut seats_by_down_zone = BTreeMap::<Zone, usize>::new();
+        for zone in silent.iter().filter_map(|(_, zone)| zone.clone()) {
+            *seats_by_down_zone.entry(zone).or_default() += 1;
+        }
+
+        // Name the individual nodes if switching the zones on would not bring back enough of them.
+        let seats_in_down_zones: usize = seats_by_down_zone.values().sum();
+        if seats_in_down_zones < missing.min(silent.len()) {
             return Self::RestartNodes {
                 nodes: silent.into_iter().map(|(node, _)| node).collect(),
             };
         }
+
         Self::SwitchOn {
-            any: seats.values().all(|held| *held >= missing),
-            zones: seats.into_keys().collect(),
+            any: seats_by_down_zone.values().all(|seats| *seats >= missing),
+            zones: seats_by_down_zone.into_keys().collect(),
         }
     }
 }
 
-/// Joins names as a sentence does.
-fn listed(names: &[impl ToString]) -> String {
+/// Joins names in the form "a, b and c".
+fn join_with_and(names: &[impl ToString]) -> String {
     let names = Vec::from_iter(names.iter().map(ToString::to_string));
     match names.split_last() {
         Some((last, others @ [_, ..])) => format!("{} and {last}", others.join(", ")),
@@ -87,22 +96,59 @@ fn listed(names: &[impl ToString]) -> String {
 impl fmt::Display for Remedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-Self::SwitchOn { zones, any } => {
-let (verb, which) = match (zones.len(), any) {
-(1, _) => ("is", "it"),
-(_, true) => ("are", "one"),
-(_, false) => ("are", "them"),
-};
-write!(f, "{} {verb} off or unreachable; switch {which} on", listed(zones))
-}
-Self::RestartNodes { nodes } => write!(f, "no response from {}; check machine, disk, network and certificates, and start any that is down", listed(nodes)),
-Self::StartNodes { nodes } => write!(f, "somebody stopped {}; run `axolotl nodes start {}`", listed(nodes), super::text::names(nodes, " ")),
-Self::FreeSpace { places } => write!(f, "the disk of {} is full; free some space or enlarge it, and keep the nodes' data", listed(places)),
-Self::CheckDisks { nodes } => write!(f, "the disk or consensus thread of {} is hung; repair the storage, or if that responds, change the release", listed(nodes)),
-Self::ChangeRelease { nodes } => write!(f, "{} crashed; fix the cause in the log, or if the release is at fault, run `axolotl upgrade` with one that works", listed(nodes)),
-Self::AwaitNodes { nodes } => write!(f, "wait for {} to start and sync; the log shows the progress", listed(nodes)),
-Self::CheckNetwork => f.write_str("enough validators run, but they are partitioned or overloaded; run `axolotl doctor` on each, and repair what it finds"),
-}
+            Self::SwitchOn { zones, any } => {
+                let (verb, pronoun) = if zones.len() == 1 {
+                    ("is", "it")
+                } else if *any {
+                    ("are", "one")
+                } else {
+                    ("are", "them")
+                };
+                write!(
+                    f,
+                    "{} {verb} off or unreachable; switch {pronoun} on",
+                    join_with_and(zones)
+                )
+            }
+            Self::RestartNodes { nodes } => write!(
+                f,
+                "no response from {}; check machine, disk, network and certificates, and start any \
+                 that is down",
+                join_with_and(nodes)
+            ),
+            Self::StartNodes { nodes } => write!(
+                f,
+                "somebody stopped {}; run `axolotl nodes start {}`",
+                join_with_and(nodes),
+                super::text::names(nodes, " ")
+            ),
+            Self::FreeSpace { places: locations } => write!(
+                f,
+                "the disk of {} is full; free some space or enlarge it, and keep the nodes' data",
+                join_with_and(locations)
+            ),
+            Self::CheckDisks { nodes } => write!(
+                f,
+                "the disk or consensus thread of {} is hung; repair the storage, or if that \
+                 responds, change the release",
+                join_with_and(nodes)
+            ),
+            Self::ChangeRelease { nodes } => write!(
+                f,
+                "{} crashed; fix the cause in the log, or if the release is at fault, run \
+                 `axolotl upgrade` with one that works",
+                join_with_and(nodes)
+            ),
+            Self::AwaitNodes { nodes } => write!(
+                f,
+                "wait for {} to start and sync; the log shows the progress",
+                join_with_and(nodes)
+            ),
+            Self::CheckNetwork => f.write_str(
+                "enough validators run, but they are partitioned or overloaded; run \
+                 `axolotl doctor` on each, and repair what it finds",
+            ),
+        }
     }
 }
 
@@ -111,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn machines_that_are_off_are_named() {
+    fn the_remedy_names_the_down_zones_if_they_restore_the_quorum_and_otherwise_the_nodes() {
         for (zones, missing, expected) in [
             (
                 &["m1", "m3"][..],

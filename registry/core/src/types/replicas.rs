@@ -7,18 +7,18 @@ use crate::Now;
 /// A member of the etcd cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreMember {
-    /// Its name in etcd, or its URL if it has never started.
+    /// The member's name in etcd, or its URL if it has never started.
     pub name: String,
-    /// The URL at which its peers reach it.
+    /// The URL at which the other members reach this one.
     pub url: String,
-    /// Whether it counts towards etcd's quorum: it is no learner.
+    /// Whether the member counts towards etcd's quorum, which a learner does not.
     pub votes: bool,
-    /// Its health.
+    /// The result of the last probe.
     pub health: MemberHealth,
 }
 
 impl StoreMember {
-    /// Whether the member is known to be down.
+    /// Returns whether the member is known to be down.
     pub fn is_down(&self) -> bool {
         matches!(self.health, MemberHealth::Down { .. })
     }
@@ -27,23 +27,24 @@ impl StoreMember {
 /// The result of probing a member of etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberHealth {
-    /// It responds, and follows a leader.
+    /// The member responds, and has a leader.
     Up,
-    /// It does not.
+    /// The member does not respond, or has no leader.
     Down {
-        /// Why, for people.
+        /// The cause, as text for people.
         cause: String,
     },
-    /// `STORE_URL` does not name it, and its own address is out of reach, as behind a proxy.
+    /// The member cannot be probed: `STORE_URL` does not name it, and its own address is not
+    /// reachable from the registry, for example because etcd is behind a proxy.
     Unknown,
 }
 
-/// The registry's replicas and their store; empty for a single registry.
+/// The registry's replicas and the members of their etcd. Both are empty for a single registry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ControlPlane {
     /// The replicas that are alive.
     pub replicas: Vec<ReplicaStatus>,
-    /// The members of etcd; none until they have been listed.
+    /// The members of etcd. The list is empty until etcd has been asked for them.
     pub store: Vec<StoreMember>,
     /// When the probe of these members started.
     pub probed_at: Now,

@@ -1,44 +1,46 @@
 //! Rights of nodes: who may connect, and who may be given a seat among the validators.
 //!
-//! | a node | connects | may be a validator |
+//! | a node | may connect | may be a validator |
 //! |---|---|---|
-//! | whose key an epoch has named | yes | yes |
-//! | that the registry's runtime runs, by its instance's token | yes | yes |
-//! | with a token for validators, which one key can use | yes | yes |
+//! | whose key has been in a validator set | yes | yes |
+//! | that the registry's runtime runs, as proved by its instance's token | yes | yes |
+//! | with a validator token, which only one key can use | yes | yes |
 //! | whose key is in the settings, or that an operator approved | with the join token | yes |
-//! | with the join token, or while registration is open | yes | no |
+//! | with the join token, which all nodes share, or while registration is open | yes | no |
 //!
-//! A key that signed two conflicting messages never votes again, even if it is approved. An operator may revoke the
-//! right to be a validator. It is checked wherever validators are chosen: for the genesis, for planned records and for
-//! recoveries.
+//! A key that signed two conflicting messages never votes again, even if it is approved. An
+//! operator may revoke the right to be a validator. That right is checked wherever validators are
+//! chosen: for the genesis, for planned records and for recoveries.
 
 use axolotl_common::{NodeId, PublicKey, tokens::TokenId};
 use serde::{Deserialize, Serialize};
 
-/// Most tokens for validators at a time; expired ones do not count. Each admits one validator.
+/// Limit on the validator tokens, each of which admits one validator. Expired ones do not count.
 pub const MAX_TOKENS: usize = axolotl_common::membership::MAX_MEMBERS;
 
-/// Decision about a node's right to be a validator.
+/// An operator's decision on whether a node may become a validator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Standing {
-    /// None: the node has the right only if it follows from other facts.
+    /// There is no decision. The node may still have the right for another reason in the
+    /// [module's table](self).
     #[default]
     Undecided,
-    /// An operator approved the node, or it came with a token for validators.
+    /// An operator approved the node, or the node registered with a validator token.
     Approved,
     /// An operator revoked the right.
     Revoked,
 }
 
-/// What the token of a registration allows.
+/// The rights that a node gets from the token with which it registers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Grant {
-    /// To connect, and to follow the chain.
+    /// The node may connect and follow the chain.
     Connect,
-    /// To become a validator, too.
+    /// The node may also become a validator.
     Validate,
-    /// The same, for as long as the registry's runtime has this instance. Whether it has may be found out later.
+    /// The node may become a validator for as long as the registry's runtime has the instance with
+    /// this label. The registry may learn only later whether the runtime has it.
     Instance(NodeId),
 }
 
@@ -49,22 +51,24 @@ pub struct ValidatorToken {
     pub id: TokenId,
     /// The only key that may use the token, if the operator named one.
     pub key: Option<PublicKey>,
-    /// Wall clock, milliseconds since 1970, from which a key that has not used the token cannot use it.
+    /// When the token expires if no key has used it, in milliseconds since 1970.
     pub expires_ms: u64,
     /// The key that used the token.
     pub used_by: Option<PublicKey>,
 }
 
 impl ValidatorToken {
+    /// Returns whether `key` may register with this token. The key that has used the token may use
+    /// it again at any time, since the response to its registration may have been lost.
     pub(crate) fn admits(&self, key: &PublicKey, wall_ms: u64) -> bool {
-        let is_bound = self.key.is_none_or(|bound| bound == *key);
+        let is_key_allowed = self.key.is_none_or(|only_key| only_key == *key);
         match self.used_by {
             Some(user) => user == *key,
-            None => is_bound && !self.has_expired(wall_ms),
+            None => is_key_allowed && !self.has_expired(wall_ms),
         }
     }
 
-    /// Whether no key can use the token any more for the first time.
+    /// Returns whether the token has expired unused. A used token never expires.
     pub fn has_expired(&self, wall_ms: u64) -> bool {
         self.used_by.is_none() && wall_ms >= self.expires_ms
     }
@@ -77,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_for_validators_admits_one_key() {
+    fn a_validator_token_admits_one_key_and_expires_only_if_unused() {
         let (one, two) = (PublicKey([1; 32]), PublicKey([2; 32]));
         let token = ValidatorToken {
             id: TokenId::Issued([7; 8]),

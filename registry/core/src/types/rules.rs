@@ -10,63 +10,65 @@ use crate::{
     features::{backups::types::BackupRules, scaling::types::ObserverRules},
 };
 
-/// A report is recent when it is no older than the heartbeat interval and this slack.
-const SILENCE_SLACK: Duration = Duration::from_secs(2);
+/// How much older than the heartbeat interval a report may be, and still count as recent.
+const RECENT_REPORT_SLACK: Duration = Duration::from_secs(2);
 
-/// Settings that the rules depend on.
+/// The registry's settings, as far as the decisions of this crate depend on them.
 #[derive(Clone, Debug)]
 pub struct Rules {
-    /// Lower bound for scaling.
+    /// Lowest number of validators that an operator may scale to.
     pub min_nodes: usize,
-    /// Upper bound for scaling.
+    /// Highest number of validators that an operator may scale to.
     pub max_nodes: usize,
-    /// Desired number of voting members.
+    /// Desired number of validators, unless an operator has requested another.
     pub target_nodes: usize,
-    /// Synced nodes that are kept to replace validators. They come on top of `max_nodes`.
+    /// Number of synced nodes that are kept to replace validators, in addition to `max_nodes`.
     pub spare_nodes: usize,
-    /// Nodes that must register before the genesis is built.
+    /// Number of nodes that must register before the genesis is formed.
     pub genesis_nodes: usize,
     /// Timers of failure detection and recovery.
     pub timings: Timings,
-    /// Nothing is started for the genesis before this time when others start its nodes; zero when the
-    /// registry does.
+    /// How long the registry waits for another tool to start the nodes of the genesis, before it
+    /// starts any itself. Zero where the registry starts them all.
     pub genesis_timeout: Duration,
-    /// How far the survivors of a lost quorum are trusted.
+    /// Whether a recovery assumes that the survivors of a lost quorum may lie.
     pub trust: FaultModel,
     /// Whether unknown keys may register without the join token.
     pub open_registration: bool,
-    /// Whether other machines can call by plain HTTP although no operator has said that they are meant to.
+    /// Whether other machines can reach the API over plain HTTP, although no operator has confirmed
+    /// that this is intended.
     pub plain_http: bool,
-    /// Where the template in the settings differs from the genesis in the store.
+    /// How the genesis template in the settings differs from the stored genesis, if it does.
     pub template_differences: Option<String>,
     /// Keys that may become validators although the registry does not run their nodes.
     pub approved_keys: BTreeSet<PublicKey>,
-    /// For how long the data of a replaced validator is kept.
+    /// How long the data of a replaced validator is kept.
     pub keep_replaced: Duration,
     /// When a backup is overdue.
     pub backups: BackupRules,
-    /// How many observers there are, and what they bear.
+    /// The limits on the number of observers, and the load that each should carry.
     pub observers: ObserverRules,
-    /// Space that the data of one node may take, bytes: the registry warns before it is used up.
+    /// Bytes that the data of one node may take. The registry warns before they are used up.
     pub node_disk: Option<u64>,
     /// Whether the runtime keeps the data of all its nodes on one disk.
     pub shares_disk: bool,
-    /// Time that the trend of a disk covers.
+    /// The period over which the growth of a disk is measured, to forecast when it is full.
     pub disk_forecast_window: Duration,
-    /// Nodes that keep every block once others prune to a size budget; `None`: as many as a quorum.
+    /// Number of nodes that keep every block once others prune to a size budget. `None` means as
+    /// many as a quorum.
     pub full_copies: Option<usize>,
-    /// Zones in which the runtime can start nodes; none where it has no choice.
+    /// Zones in which the runtime can start nodes. Empty if the runtime has no choice.
     pub zones: BTreeSet<Zone>,
     /// Whether a lease decides which of several running registries may act: see
     /// [`LeaseInputs::hold`](crate::LeaseInputs::hold).
     pub takes_lease: bool,
-    /// Who runs the nodes.
+    /// How the nodes are deployed.
     pub platform: Platform,
 }
 
 impl Rules {
-    /// Returns the rules of a network with `n` validators, which has neither observers nor zones: what tests and simulations
-    /// begin with.
+    /// Returns the rules of a network with `n` validators, and neither observers nor zones. Tests
+    /// and simulations start from these.
     pub fn for_validators(n: usize) -> Self {
         Self {
             min_nodes: 1,
@@ -94,13 +96,14 @@ impl Rules {
         }
     }
 
-    /// Returns how many nodes may be alive, besides observers and one replacement.
+    /// Returns how many nodes may be alive. Observers do not count, and a replacement for a
+    /// validator may exceed the limit by one.
     pub fn max_living(&self) -> usize {
         self.max_nodes + self.spare_nodes
     }
 
-    /// Whether a report of this time is no older than a heartbeat, with some slack.
-    pub fn is_news(&self, at: Now, now: Now) -> bool {
-        now.saturating_sub(at) < self.timings.heartbeat_interval + SILENCE_SLACK
+    /// Returns whether a report is at most one heartbeat interval old, with some slack.
+    pub fn is_news(&self, reported_at: Now, now: Now) -> bool {
+        now.saturating_sub(reported_at) < self.timings.heartbeat_interval + RECENT_REPORT_SLACK
     }
 }

@@ -1,7 +1,7 @@
-//! The content of the store, and the writes that change it.
+//! The contents of the store, and the writes that change them.
 //!
-//! [`Stored::write`] defines the meaning of each [`Write`]. A simulated store consists of that alone; a test
-//! compares the real store with it.
+//! [`Stored::write`] defines the meaning of each [`Write`]. The simulator uses that method as its
+//! store, and a test checks that the real store behaves in the same way.
 
 use std::collections::BTreeMap;
 
@@ -31,12 +31,12 @@ use crate::{
     mutant,
 };
 
-/// The genesis: document and the signed record of epoch 0, written together.
+/// The genesis document and the signed record of epoch 0, which are written together.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StoredGenesis {
-    /// The document.
+    /// The genesis document. Its accounts are left out if they are too many for the store.
     pub document: Value,
-    /// Hash of the whole document, where this one lacks the accounts: they are too many for the store.
+    /// Hash of the complete document. It is present only if `document` lacks the accounts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hash: Option<Hash>,
     /// The record of epoch 0.
@@ -44,10 +44,10 @@ pub struct StoredGenesis {
 }
 
 impl StoredGenesis {
-    /// Reads the document.
+    /// Parses the genesis document.
     ///
     /// # Errors
-    /// When it is invalid.
+    /// If the document is invalid.
     pub fn read(&self) -> Result<GenesisDocument, GenesisError> {
         let document = self.document.clone();
         match self.hash {
@@ -62,30 +62,33 @@ impl StoredGenesis {
 pub struct StoredTarget {
     /// Number that the operator requested.
     pub target: usize,
-    /// The setting at that time: if the setting changes later, it takes precedence.
+    /// The configured number at the time of the request. If the configuration changes later, the
+    /// new value takes precedence over the request.
     pub setting: usize,
 }
 
 impl StoredTarget {
-    /// Stands for the setting of the next start, in a store that a restore made. No real setting is 0.
+    /// A placeholder for `setting` in a store that a restore has built. It stands for whatever is
+    /// configured when the registry next starts. No real setting is 0.
     pub const NEXT_SETTING: usize = 0;
 }
 
-/// The epoch in force, and the record that waits for a block.
+/// The epoch in force, and that of a signed record which is not yet included in a block.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredEpoch {
     /// The newest epoch that nodes reported to be in force.
     pub in_force: Epoch,
-    /// A signed record that no block carries yet.
+    /// The epoch of a signed record that no block carries yet.
     pub pending: Option<Epoch>,
 }
 
-/// The highest block that is known to be final.
+/// The certificate of the highest block that is known to be final.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certified {
-    /// The last epoch before it that began with an accepted loss; 0 without any.
+    /// The block's timeline: the last epoch that started with an accepted data loss before the
+    /// block, or 0 if there is none.
     pub timeline: Epoch,
-    /// The proof.
+    /// The proof that the block is final.
     pub certificate: CommitCertificate,
 }
 
@@ -103,10 +106,10 @@ pub struct EpochEnd {
 pub struct StartRecord {
     /// Grows by one with each start.
     pub counter: u64,
-    /// Random id.
+    /// A random ID, which distinguishes starts with the same counter on two copies of a store.
     pub id: StartId,
-    /// Wall clock, milliseconds since 1970, above that of every earlier start; 0 for a start of another
-    /// registry that this one took over from.
+    /// Time of the start in milliseconds since 1970, which is later than that of every earlier
+    /// start. It is 0 for a start of another registry from which this one took over.
     pub at_ms: u64,
 }
 
@@ -120,87 +123,87 @@ impl StartRecord {
     }
 }
 
-/// One write to the store: all of it is durable, or nothing.
+/// One atomic write to the store.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Write {
-    /// A start of this registry.
+    /// Adds a start of this registry.
     Start(StartRecord),
-    /// The authority's public key, once.
+    /// Sets the authority's public key. It can be written only once.
     Authority(PublicKey),
-    /// The genesis, once.
+    /// Sets the genesis. It can be written only once.
     Genesis(Box<StoredGenesis>),
-    /// Hash of a genesis that a node showed although this store has none.
+    /// Sets the hash of a genesis that a node has reported although this store has none.
     ForeignGenesis(Hash),
-    /// Whether all managed nodes are being stopped.
+    /// Sets whether all managed nodes are being stopped.
     Shutdown(bool),
-    /// Registered nodes.
+    /// Adds or replaces the records of registered nodes.
     Nodes(Vec<NodeRecord>),
-    /// Nodes that the registry starts and stops.
+    /// Adds or replaces the records of managed nodes.
     Managed(Vec<ManagedRecord>),
-    /// Removes a managed node, and the registered node that it ran.
+    /// Removes the record of a managed node, and that of the registered node which it ran.
     Forget {
         /// Label of the managed node.
         managed: NodeId,
         /// Label of the registered node.
         node: Option<NodeId>,
     },
-    /// Data of a removed node that is kept, or what has changed about it.
+    /// Adds or replaces the entry for the retained data of a removed node.
     Keep(KeptData),
-    /// The data of a removed node is gone.
+    /// Removes the entry for the retained data of a removed node, because that data is gone.
     Erased(NodeId),
-    /// A validator that equivocated, with the evidence.
+    /// Adds the evidence that a validator has equivocated.
     Equivocation(Box<Equivocation>),
-    /// A validator is replaced although it is alive.
+    /// Sets the last replacement of a running validator whose votes were lost.
     Swap(Swap),
-    /// The highest number ever assigned to a node.
+    /// Sets the highest number ever assigned to a node.
     HighestNumber(u64),
-    /// The token with which any node may connect; it replaces the last one.
+    /// Replaces the join token, with which any node may connect.
     JoinToken(TokenId),
-    /// A token for a validator, issued or used.
+    /// Adds a validator token, or replaces it when it is used.
     Token(ValidatorToken),
-    /// Removes a token for a validator.
+    /// Removes a validator token.
     RevokeToken(TokenId),
-    /// The number of validators that an operator requested.
+    /// Sets the number of validators that an operator has requested.
     Target(StoredTarget),
-    /// The number of observers that an operator requested.
+    /// Sets the number of observers that an operator has requested.
     Observers(usize),
-    /// The blocks that are known to be lost.
+    /// Sets the blocks that are known to be lost.
     AcceptedLoss(AcceptedLoss),
-    /// How much history each node is meant to keep.
+    /// Sets how much history each node is meant to keep.
     Floor(StoredFloor),
-    /// The values that the release in the settings has had.
+    /// Sets which node releases the registry's settings have named.
     SeenReleases(SeenReleases),
-    /// The newest verified backups.
+    /// Sets the newest verified backups.
     Backup(NewestBackups),
-    /// The highest block that is known to be final.
+    /// Sets the certificate of the highest block that is known to be final.
     Certified(Certified),
-    /// The end of an epoch.
+    /// Adds or replaces the highest certificate of an epoch that has ended.
     EpochEnd(EpochEnd),
-    /// All that the owners of the seats have signed about their nodes.
+    /// Replaces all endorsements and revocations of the owners.
     Endorsements(Endorsements),
-    /// The last upgrade.
+    /// Sets the current or last upgrade.
     Upgrade(Box<Upgrade>),
-    /// The reservation of a zone, or its end.
+    /// Sets or clears the reservation of a zone for maintenance.
     Maintenance(Option<Reservation>),
-    /// The epoch in force, and the record that waits for a block.
+    /// Sets the epoch in force and the pending epoch.
     Epoch(StoredEpoch),
-    /// A signed record, once per number, with the resulting state of the epochs.
+    /// Adds a signed record. Each epoch number can be written only once.
     Record {
         /// The record.
         signed: Box<SignedRecord>,
         /// The resulting state of the epochs.
         epoch: StoredEpoch,
     },
-    /// A record that the validators follow and this store lacked, with the resulting state of the epochs. If this store
-    /// signed another record of the number, that one is void for good.
+    /// Adds a record that the validators follow and this store lacked. If the store has another
+    /// record with the same number, that one is replaced and void for good.
     Learned {
         /// The record.
         signed: Box<SignedRecord>,
         /// The resulting state of the epochs.
         epoch: StoredEpoch,
     },
-    /// A recovery or forced record, once per number, which closes the recovery. Nothing is written unless the
-    /// ballot is the newest of the store.
+    /// Adds a recovery record or a forced record, and closes the recovery. Nothing is written
+    /// unless the epoch number is new, and the ballot is the newest in the store.
     RecoveryRecord {
         /// Ballot under which the record was acknowledged.
         ballot: Ballot,
@@ -209,17 +212,18 @@ pub enum Write {
         /// The resulting state of the epochs.
         epoch: StoredEpoch,
     },
-    /// A stored record with more signatures: that of the authority, which was made outside, or approvals.
+    /// Replaces a stored record by the same one with more signatures: approvals, or the authority's
+    /// signature from an external signer.
     Signature(Box<SignedRecord>),
-    /// Intent and ballots of recoveries.
+    /// Replaces the recovery in progress and the ballots.
     Ledger(BallotState),
-    /// The newest statement of a sealed member; it replaces the member's last one.
+    /// Adds the newest statement of a sealed validator, which replaces its previous one.
     Statement(Box<SignedStatement>),
-    /// Starts that this process continues from, its own new one among them, and the ledger.
+    /// Records a takeover from another registry.
     TakeOver {
-        /// Starts to be added.
+        /// The starts to add: those that this process continues from, and its own new one.
         starts: Vec<StartRecord>,
-        /// Intent and ballots.
+        /// The recovery in progress and the ballots after the takeover.
         ledger: BallotState,
     },
 }
@@ -227,20 +231,21 @@ pub enum Write {
 /// Why a store refuses a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteRefusal {
-    /// A value that is written only once was to be written again.
+    /// The write would replace a value that can be written only once.
     #[error("`{0}` is write-once and already exists")]
     WrittenOnce(&'static str),
-    /// Another process has opened a newer ballot: what was acknowledged under this one may be replaced.
+    /// Another process has opened a newer ballot, and may replace the draft that nodes acknowledged
+    /// under this one.
     #[error("ballot {0} is no longer the newest in the store; nothing is signed under it")]
     OldBallot(Ballot),
 }
 
-/// The durable state, except for events.
+/// Everything in the store, except for the event log.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Stored {
     /// The authority's public key, as of the first start.
     pub authority: Option<PublicKey>,
-    /// Every start on this store, and those of registries that it took over from.
+    /// Every registry start on this store, and those of the registries that it took over from.
     pub starts: BTreeMap<RegistryStart, StartRecord>,
     /// Registered nodes.
     pub nodes: BTreeMap<NodeId, NodeRecord>,
@@ -248,69 +253,69 @@ pub struct Stored {
     pub managed: BTreeMap<NodeId, ManagedRecord>,
     /// The genesis, once formed.
     pub genesis: Option<StoredGenesis>,
-    /// Hash of a genesis that a node showed although this store has none.
+    /// Hash of a genesis that a node has reported although this store has none.
     pub foreign: Option<Hash>,
     /// Signed epoch records after the genesis.
     pub records: BTreeMap<Epoch, SignedRecord>,
-    /// The epoch in force, and the record that waits for a block.
+    /// The epoch in force and the pending epoch.
     pub epoch: StoredEpoch,
     /// The desired number of validators, if an operator set it.
     pub target: Option<StoredTarget>,
-    /// The highest number ever assigned to a node; 0 where nothing was removed yet.
+    /// The highest number ever assigned to a node. It is 0 as long as no node has been removed.
     pub highest_number: u64,
-    /// Whether a shutdown of all managed nodes was requested, without a later start.
+    /// Whether a shutdown of all managed nodes was requested since the registry last started.
     pub shutdown: bool,
-    /// Intent and ballots of recoveries.
+    /// The recovery in progress and the ballots so far.
     pub ledger: BallotState,
-    /// The last statement of each sealed member.
+    /// The last statement of each sealed validator.
     pub statements: BTreeMap<PublicKey, SignedStatement>,
     /// The token with which any node may connect.
     pub join_token: Option<TokenId>,
-    /// Tokens for validators.
+    /// The tokens that each admit one validator.
     pub tokens: BTreeMap<TokenId, ValidatorToken>,
-    /// Data of removed nodes that is kept.
+    /// The removed nodes whose data is still on disk.
     pub kept: BTreeMap<NodeId, KeptData>,
-    /// Validators that equivocated.
+    /// The evidence against validators that have equivocated.
     pub equivocations: BTreeMap<PublicKey, Equivocation>,
-    /// The last validator that was replaced although it was alive.
+    /// The last replacement of a running validator whose votes were lost.
     pub swap: Option<Swap>,
-    /// The number of observers that an operator requested.
+    /// The number of observers that an operator has requested.
     pub observers: usize,
     /// The blocks that are known to be lost.
     pub accepted_loss: AcceptedLoss,
-    /// How much history each node is meant to keep; absent until a node has reported that to
-    /// release 0.7 or later.
+    /// How much history each node is meant to keep. It is absent until a node has reported that to
+    /// a registry of release 0.7 or later.
     pub floor: Option<StoredFloor>,
-    /// The values that the release in the settings has had.
+    /// Which node releases the registry's settings have named.
     pub seen_releases: Option<SeenReleases>,
     /// The newest verified backups.
     pub backup: Option<NewestBackups>,
     /// What the owners of the seats have signed about their nodes.
     pub endorsements: Endorsements,
-    /// The last upgrade, under way or over.
+    /// The current or last upgrade.
     pub upgrade: Option<Upgrade>,
-    /// The reservation of a zone.
+    /// The reservation of a zone for maintenance.
     pub maintenance: Option<Reservation>,
-    /// The highest block that is known to be final.
+    /// The certificate of the highest block that is known to be final.
     pub certified: Option<Certified>,
-    /// The ends of earlier epochs.
+    /// The highest known certificate of each epoch that has ended.
     pub epoch_ends: BTreeMap<Epoch, EpochEnd>,
 }
 
 impl Stored {
-    /// Returns the next start: its counter is one above the highest, and its time is after all earlier ones,
-    /// even when the clock was set back.
+    /// Returns the record for the next start. Its counter is one above the highest, and its time is
+    /// after that of all earlier starts, even if the clock was set back.
     pub fn next_start(&self, id: StartId, at_ms: u64) -> StartRecord {
-        let newest = self.starts.keys().map(|start| start.counter).max();
-        let latest = self.starts.values().map(|start| start.at_ms).max();
+        let highest_counter = self.starts.keys().map(|start| start.counter).max();
+        let latest_ms = self.starts.values().map(|start| start.at_ms).max();
         StartRecord {
-            counter: newest.unwrap_or_default() + 1,
+            counter: highest_counter.unwrap_or_default() + 1,
             id,
-            at_ms: at_ms.max(latest.unwrap_or_default() + 1),
+            at_ms: at_ms.max(latest_ms.unwrap_or_default() + 1),
         }
     }
 
-    /// Returns the stored part of recoveries.
+    /// Returns the part of the store that recoveries depend on.
     pub fn recovery(&self) -> DurableRecoveryState {
         DurableRecoveryState {
             starts: self.starts.keys().copied().collect(),
@@ -322,9 +327,10 @@ impl Stored {
     /// Applies a write.
     ///
     /// # Errors
-    /// When the write is refused; nothing has changed then.
+    /// If the write is refused, in which case nothing has changed.
     pub fn write(&mut self, write: &Write) -> Result<(), WriteRefusal> {
         match write {
+            // The registry and its chain.
             Write::Start(start) => {
                 self.starts.insert(start.start(), start.clone());
             }
@@ -333,16 +339,18 @@ impl Stored {
                 put_once("genesis", &mut self.genesis, (**genesis).clone())?;
             }
             Write::ForeignGenesis(hash) => self.foreign = Some(*hash),
-            Write::Shutdown(shutdown) => self.shutdown = *shutdown,
+            Write::Shutdown(is_shut_down) => self.shutdown = *is_shut_down,
+
+            // Nodes and their data.
             Write::Nodes(records) => {
-                let records = records.iter();
-                self.nodes
-                    .extend(records.map(|record| (record.label.clone(), record.clone())));
+                for record in records {
+                    self.nodes.insert(record.label.clone(), record.clone());
+                }
             }
             Write::Managed(records) => {
-                let records = records.iter();
-                self.managed
-                    .extend(records.map(|record| (record.label.clone(), record.clone())));
+                for record in records {
+                    self.managed.insert(record.label.clone(), record.clone());
+                }
             }
             Write::Forget { managed, node } => {
                 self.managed.remove(managed);
@@ -356,12 +364,14 @@ impl Stored {
             Write::Erased(node) => {
                 self.kept.remove(node);
             }
-            Write::Equivocation(found) => {
-                let key = *found.evidence.validator();
-                self.equivocations.insert(key, (**found).clone());
+            Write::Equivocation(equivocation) => {
+                let key = *equivocation.evidence.validator();
+                self.equivocations.insert(key, (**equivocation).clone());
             }
             Write::Swap(swap) => self.swap = Some(swap.clone()),
             Write::HighestNumber(number) => self.highest_number = *number,
+
+            // The admission of nodes.
             Write::JoinToken(id) => self.join_token = Some(id.clone()),
             Write::Token(token) => {
                 self.tokens.insert(token.id.clone(), token.clone());
@@ -369,57 +379,70 @@ impl Stored {
             Write::RevokeToken(id) => {
                 self.tokens.remove(id);
             }
+            Write::Endorsements(endorsements) => self.endorsements = endorsements.clone(),
+
+            // Scaling, history, backups, upgrades and maintenance.
             Write::Target(target) => self.target = Some(*target),
-            Write::SeenReleases(seen) => self.seen_releases = Some(seen.clone()),
+            Write::Observers(requested) => self.observers = *requested,
             Write::AcceptedLoss(loss) => self.accepted_loss.clone_from(loss),
             Write::Floor(floor) => self.floor = Some(floor.clone()),
-            Write::Observers(requested) => self.observers = *requested,
-            Write::Endorsements(all) => self.endorsements = all.clone(),
+            Write::Backup(backups) => self.backup = Some(backups.clone()),
+            Write::SeenReleases(releases) => self.seen_releases = Some(releases.clone()),
+            Write::Upgrade(upgrade) => self.upgrade = Some((**upgrade).clone()),
+            Write::Maintenance(reservation) => self.maintenance.clone_from(reservation),
+
+            // Certificates and epoch records.
             Write::EpochEnd(end) => {
                 self.epoch_ends.insert(end.certificate.epoch, end.clone());
             }
             Write::Certified(highest) => self.certified = Some(highest.clone()),
-            Write::Backup(backup) => self.backup = Some(backup.clone()),
-            Write::Upgrade(upgrade) => self.upgrade = Some((**upgrade).clone()),
-            Write::Maintenance(reservation) => self.maintenance.clone_from(reservation),
             Write::Epoch(epoch) => self.epoch = *epoch,
-            Write::Record { signed, epoch } => self.put_record(signed, *epoch)?,
+            Write::Record { signed, epoch } => self.put_new_record(signed, *epoch)?,
             Write::Learned { signed, epoch } => {
                 self.records
                     .insert(signed.record.number, (**signed).clone());
                 self.epoch = *epoch;
             }
+            Write::Signature(signed) => {
+                self.records
+                    .insert(signed.record.number, (**signed).clone());
+            }
+
+            // Recoveries.
             Write::RecoveryRecord {
                 ballot,
                 signed,
                 epoch,
             } => {
+                // The ballot is a fencing token. A process with a newer one may sign a different
+                // record for the same epoch, so the record of this ballot must not be released.
                 if self.ledger.newest() != Some(*ballot) && !mutant!(OldBallotSigned) {
                     return Err(WriteRefusal::OldBallot(*ballot));
                 }
-                self.put_record(signed, *epoch)?;
+                self.put_new_record(signed, *epoch)?;
                 self.ledger = self.ledger.closed();
             }
-            Write::Signature(signed) => {
-                self.records
-                    .insert(signed.record.number, (**signed).clone());
-            }
-            Write::Ledger(ledger) => self.ledger = ledger.clone(),
+            Write::Ledger(ballot_state) => self.ledger = ballot_state.clone(),
             Write::Statement(signed) => {
                 let author = signed.statement.author;
                 self.statements.insert(author, (**signed).clone());
             }
-            Write::TakeOver { starts, ledger } => {
-                let starts = starts.iter();
-                self.starts
-                    .extend(starts.map(|start| (start.start(), start.clone())));
-                self.ledger = ledger.clone();
+            Write::TakeOver {
+                starts,
+                ledger: ballot_state,
+            } => {
+                for start in starts {
+                    self.starts.insert(start.start(), start.clone());
+                }
+                self.ledger = ballot_state.clone();
             }
         }
         Ok(())
     }
 
-    fn put_record(
+    /// Adds a record unless the store has one with its number. Two signed records for one epoch
+    /// could give the chain two different validator sets.
+    fn put_new_record(
         &mut self,
         signed: &SignedRecord,
         epoch: StoredEpoch,
@@ -428,16 +451,18 @@ impl Stored {
         if self.records.contains_key(&number) && !mutant!(RecordReplaced) {
             return Err(WriteRefusal::WrittenOnce("records"));
         }
+
         self.records.insert(number, signed.clone());
         self.epoch = epoch;
         Ok(())
     }
 }
 
-fn put_once<T>(name: &'static str, place: &mut Option<T>, value: T) -> Result<(), WriteRefusal> {
-    if place.is_some() {
+/// Sets a value that can be written only once. `name` identifies it in the error.
+fn put_once<T>(name: &'static str, slot: &mut Option<T>, value: T) -> Result<(), WriteRefusal> {
+    if slot.is_some() {
         return Err(WriteRefusal::WrittenOnce(name));
     }
-    *place = Some(value);
+    *slot = Some(value);
     Ok(())
 }

@@ -2,13 +2,13 @@
 
 use axolotl_common::NodeId;
 
-/// Joins the labels of nodes.
-pub(crate) fn names(nodes: &[NodeId], between: &str) -> String {
-    let names: Vec<&str> = nodes.iter().map(NodeId::as_str).collect();
-    names.join(between)
+/// Joins the labels of nodes with a separator.
+pub(crate) fn names(nodes: &[NodeId], separator: &str) -> String {
+    let labels: Vec<&str> = nodes.iter().map(NodeId::as_str).collect();
+    labels.join(separator)
 }
 
-/// Formats a wall-clock time as RFC 3339 in UTC.
+/// Formats milliseconds since 1970 as RFC 3339 in UTC. A time that is out of range appears as 1970.
 pub fn rfc3339(ms: u64) -> String {
     i64::try_from(ms)
         .ok()

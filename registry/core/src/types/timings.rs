@@ -2,18 +2,20 @@
 
 use std::time::Duration;
 
-/// How long the registry waits before it acts. These affect liveness only: no safety rule depends on them.
+/// How long the registry waits before it acts. These timers affect only liveness: no safety rule
+/// depends on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timings {
     /// Interval at which nodes send heartbeats.
     pub heartbeat_interval: Duration,
     /// A node that is silent for this long is no longer healthy.
     pub unhealthy_after: Duration,
-    /// How long a peer's report that it reaches a node counts.
+    /// How long a peer's report that it reaches a node keeps that node from counting as failed.
     pub peer_word: Duration,
-    /// A quorum must be missing for this long before anything is written: crashed nodes are restarted meanwhile.
+    /// How long the quorum must be missing before a recovery writes anything. This gives crashed
+    /// nodes time to be restarted.
     pub probe_for: Duration,
-    /// Members count in a recovery only when they have been reachable for this long without a break.
+    /// How long a node must have been reachable without interruption to count in a recovery.
     pub hold_down: Duration,
 }
 

@@ -67,7 +67,7 @@ fn after(shown_for: Duration, last: Option<LastSwap>) -> (bool, Option<Waiting>)
 }
 
 #[test]
-fn a_living_validator_is_replaced_after_a_while_and_seldom() {
+fn a_running_validator_with_missing_votes_is_replaced_after_a_delay_and_at_a_limited_rate() {
     let due = REPLACED_AFTER - SILENT_AFTER;
     let node = || NodeId::numbered(4);
     let soon = AT + s(300);
@@ -110,7 +110,7 @@ fn a_living_validator_is_replaced_after_a_while_and_seldom() {
 }
 
 #[test]
-fn the_alert_about_a_series_stays_until_the_votes_arrive() {
+fn the_alert_that_a_replacement_also_fails_to_vote_stays_until_its_votes_arrive() {
     let mut state = not_voting();
     state
         .kernel
@@ -137,7 +137,7 @@ fn the_alert_about_a_series_stays_until_the_votes_arrive() {
 }
 
 #[test]
-fn a_swap_is_durable_before_the_change_is_signed() {
+fn replacing_a_non_voting_validator_is_persisted_before_the_change_is_signed() {
     let mut state = not_voting();
     let at = Moment {
         now: AT,
@@ -199,7 +199,7 @@ fn two_votes(chain: &ChainRef, i: u8) -> Evidence {
 }
 
 #[test]
-fn two_signatures_in_one_place_cost_the_seat_and_nothing_less_does() {
+fn only_valid_evidence_of_double_signing_marks_a_validator_as_failed() {
     let mut state = state(4);
     for i in 1..=4 {
         beat(&mut state, AT, i, 100);
@@ -335,7 +335,7 @@ fn a_node_that_leaves_runs_until_others_have_the_older_blocks() {
 }
 
 #[test]
-fn data_of_a_removed_node_stays_for_its_time_and_while_it_is_needed() {
+fn a_removed_nodes_data_is_kept_for_the_retention_period_and_while_it_is_needed() {
     let heard = |heights: &[u64]| {
         let mut state = state(4);
         state.kernel.rules.keep_replaced = AT - s(1);
@@ -423,7 +423,7 @@ fn data_of_a_removed_node_stays_for_its_time_and_while_it_is_needed() {
 }
 
 #[test]
-fn the_namesake_of_a_running_validator_gets_no_seat() {
+fn a_node_with_the_same_label_as_a_running_validator_is_not_a_candidate() {
     let mut state = state(4);
     let fifth = NodeId::numbered(5);
     let node = state.kernel.nodes.all_mut().get_mut(&fifth).unwrap();
@@ -465,7 +465,7 @@ fn a_removed_node_that_comes_back_gets_no_seat() {
 }
 
 #[test]
-fn a_removed_node_that_this_process_never_heard_may_hold_every_block() {
+fn a_removed_node_that_never_sent_a_heartbeat_is_assumed_to_hold_every_block() {
     let mut state = state(4);
     let learner = NodeId::numbered(5);
     let node = state.kernel.nodes.all_mut().get_mut(&learner).unwrap();
@@ -490,7 +490,7 @@ fn a_removed_node_that_this_process_never_heard_may_hold_every_block() {
 }
 
 #[test]
-fn an_ordinary_standby_takes_an_archives_seat_only_if_no_archive_can_be_added() {
+fn an_ordinary_standby_replaces_an_archive_node_only_if_no_archive_node_can_be_added() {
     let mut state = state(4);
     state.kernel.fleet.enable();
     state

@@ -33,7 +33,7 @@ fn change_beats(state: &mut Cluster, change: impl Fn(&mut Heartbeat)) {
 }
 
 #[test]
-fn the_chain_awaits_its_first_block_at_the_origin() {
+fn a_chain_with_a_nonzero_origin_awaits_its_first_block_until_it_passes_the_origin() {
     let awaits = |state: &Cluster| {
         let inhibitors = inhibitors(&state.kernel, None, AT);
         inhibitors
@@ -87,7 +87,7 @@ fn pruning_needs_full_copies_that_reach_back_to_the_origin() {
 }
 
 #[test]
-fn data_of_an_unheard_node_stays_until_others_hold_every_block() {
+fn data_of_a_node_that_never_reported_is_kept_until_others_hold_every_block() {
     let table = [
         (ORIGIN + 100, ORIGIN + 1, None),
         (ORIGIN + 100, ORIGIN + 2, Some("few_copies")),

@@ -24,7 +24,7 @@ fn fail(site: &mut Site<'_>, node: u8) {
 }
 
 #[test]
-fn a_removed_node_leaves_the_status_and_keeps_its_standing() {
+fn a_removed_node_disappears_from_the_status_and_stays_barred_once_revoked() {
     let mut disk = disk();
     let mut site = five(&mut disk);
     fail(&mut site, 5);
@@ -95,7 +95,7 @@ fn a_drained_node_is_stopped_and_returns_with_its_next_start() {
 }
 
 #[test]
-fn a_rebuilt_node_needs_its_own_approval_and_then_retires_the_earlier_key() {
+fn a_rebuilt_node_needs_a_new_approval_which_removes_its_old_key_from_the_status() {
     let mut disk = disk();
     let mut site = five(&mut disk);
     for (earlier, later) in [(5, 6), (6, 7)] {
@@ -166,7 +166,7 @@ fn is_listed(site: &mut Site<'_>, node: u8) -> bool {
 }
 
 #[test]
-fn a_removed_node_frees_its_place_and_needs_one_to_return() {
+fn a_removed_node_frees_its_registration_slot_and_needs_a_free_slot_to_return() {
     let mut disk = disk();
     let mut site = five(&mut disk);
     assert!(finds_place(&mut site, 6, 1));
@@ -198,7 +198,7 @@ fn a_removed_node_does_not_return_by_draining_itself() {
 }
 
 #[test]
-fn the_records_of_removed_nodes_leave_room_for_validators() {
+fn an_approved_key_can_register_when_records_of_removed_nodes_fill_the_registry() {
     let mut disk = disk();
     let mut site = five(&mut disk);
     assert!(finds_place(&mut site, 6, 1));

@@ -49,7 +49,7 @@ fn without_the_lease_nothing_is_started_or_signed() {
 }
 
 #[test]
-fn a_record_that_needs_more_validators_waits_for_the_budget() {
+fn a_record_that_raises_the_quorum_is_signed_only_after_the_disruption_budget_is_raised() {
     let mut disk = disk();
     let mut life = Life::start(&mut disk, 1).unwrap();
     life.reconcile(&mut Vec::new()).unwrap();
@@ -87,7 +87,7 @@ fn a_record_that_needs_more_validators_waits_for_the_budget() {
 }
 
 #[test]
-fn what_was_planned_with_the_lease_is_not_signed_without_it() {
+fn a_change_planned_under_the_lease_is_not_signed_after_the_lease_expires() {
     let mut settings = settings();
     settings.rules.takes_lease = true;
     let mut disk = disk();

@@ -104,7 +104,7 @@ fn a_barred_validator_is_reported_while_it_runs_in_its_old_epoch() {
 }
 
 #[test]
-fn strangers_and_replays_report_no_validator() {
+fn unknown_keys_and_replayed_calls_raise_no_warning_about_a_former_validator() {
     let mut disk = disk();
     let mut site = after_a_replacement(&mut disk);
 
@@ -129,7 +129,7 @@ fn strangers_and_replays_report_no_validator() {
 }
 
 #[test]
-fn one_key_cannot_use_up_the_requests_of_another() {
+fn frontier_requests_are_rate_limited_per_key() {
     let mut disk = disk();
     let mut site = after_a_replacement(&mut disk);
 
@@ -158,7 +158,7 @@ fn archive_moves_on(site: &mut Site<'_>) {
 }
 
 #[test]
-fn a_site_is_an_old_copy_while_a_quorum_votes_on_the_old_timeline() {
+fn a_site_is_reported_as_outdated_while_a_quorum_votes_on_a_superseded_timeline() {
     let mut disk = disk();
     let mut site = Site::start(&mut disk, Rules::for_validators(4), &[1, 2, 3, 4, 5]);
     archive_moves_on(&mut site);
@@ -175,7 +175,7 @@ fn a_site_is_an_old_copy_while_a_quorum_votes_on_the_old_timeline() {
 }
 
 #[test]
-fn a_restarted_registry_releases_nobody_before_it_has_read_its_archive() {
+fn a_restarted_registry_holds_validators_back_until_it_has_read_its_archive() {
     let mut disk = disk();
     let mut rules = Rules::for_validators(4);
     rules.backups.is_continuous = true;
@@ -237,12 +237,12 @@ fn approvals_name_their_purpose(settings: CoreSettings) {
 }
 
 #[test]
-fn owners_approve_one_timeline_and_no_recovery() {
+fn owner_approvals_to_disown_a_timeline_cover_no_other_timeline_and_no_forced_recovery() {
     approvals_name_their_purpose(owned_settings());
 }
 
 #[test]
-fn offline_keys_approve_one_timeline_and_no_recovery() {
+fn offline_approvals_to_disown_a_timeline_cover_no_other_timeline_and_no_forced_recovery() {
     let offline = OfflineKeys {
         keys: (101..=103).map(|holder| key(holder).public()).collect(),
         threshold: 2,

@@ -80,7 +80,7 @@ fn kept(ordered: Option<KeptStep>, release: Release) -> KeptData {
 }
 
 #[test]
-fn a_node_that_registers_while_it_is_removed_is_no_candidate() {
+fn a_node_that_registers_during_its_removal_is_not_a_candidate_for_a_seat() {
     for (removing, candidates) in [(None, 1), (Some(Removal::Surplus), 0)] {
         let (mut disk, mut machine) = formed();
         let record = ManagedRecord {
@@ -111,7 +111,7 @@ fn an_outdated_plan_removes_no_validator_even_if_a_duplicate_has_registered() {
 }
 
 #[test]
-fn a_late_stop_is_no_stop_by_hand() {
+fn a_stop_ordered_before_a_registry_restart_is_not_mistaken_for_a_manual_stop() {
     let (mut disk, machine) = formed();
     let stop = begin(&mut successor(&mut disk, &machine), Action::Stop(node(1)));
     assert_eq!(
@@ -136,7 +136,7 @@ fn a_late_stop_is_no_stop_by_hand() {
 }
 
 #[test]
-fn an_earlier_generation_is_stopped_and_never_put_on_record() {
+fn an_instance_of_an_earlier_generation_is_stopped_and_never_recorded() {
     let (mut disk, mut machine) = formed();
     let stale = std::mem::replace(&mut machine[0], instance(1, 7));
     let mut life = successor(&mut disk, &machine);
@@ -153,7 +153,7 @@ fn an_earlier_generation_is_stopped_and_never_put_on_record() {
 }
 
 #[test]
-fn a_removed_node_that_runs_again_is_removed_again_and_its_data_stays_as_decided() {
+fn a_removed_node_that_reappears_is_removed_again_without_changing_its_data_retention() {
     let (mut disk, mut machine) = formed();
     let data = kept(Some(KeptStep::DestroyKey), Release::Time);
     disk.stored.kept.insert(node(5), data.clone());
@@ -173,7 +173,7 @@ fn a_removed_node_that_runs_again_is_removed_again_and_its_data_stays_as_decided
 }
 
 #[test]
-fn an_ordered_erasure_is_finished_by_a_successor_and_withdrawn_only_by_its_author() {
+fn an_erase_order_survives_a_restart_and_only_the_process_that_gave_it_withdraws_it() {
     let erase = || Action::Erase(node(5));
     // No node has reported, so nothing is due by itself.
     let table = [

@@ -60,7 +60,7 @@ fn refusal<T>(answer: Option<Result<T, CallError>>) -> Option<OwnerRefusal> {
 }
 
 #[test]
-fn an_endorsement_is_an_owners_and_lasts_until_that_owner_revokes_it() {
+fn an_endorsement_needs_an_owners_signature_and_lasts_until_that_owner_revokes_it() {
     let mut disk = empty_disk();
     let mut life = formed(&mut disk, owned_settings());
     let chain = life
@@ -112,7 +112,7 @@ fn an_endorsement_is_an_owners_and_lasts_until_that_owner_revokes_it() {
 }
 
 #[test]
-fn a_proposal_that_cannot_take_force_is_not_signed() {
+fn an_invalid_change_of_owners_is_refused_and_no_record_is_signed() {
     let mut disk = empty_disk();
     let mut life = formed(&mut disk, owned_settings());
     let add = |owner| OwnerChange::Add {

@@ -69,7 +69,7 @@ fn disk() -> Disk {
 }
 
 #[test]
-fn a_record_is_sent_once_it_is_signed_outside() {
+fn a_record_is_sent_to_nodes_only_after_the_external_authority_key_signs_it() {
     let mut disk = disk();
     let mut life = Life::start_with(&mut disk, 1, outside()).unwrap();
     let (number, message) = propose(&mut life);

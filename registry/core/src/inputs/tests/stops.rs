@@ -48,7 +48,7 @@ fn validators_that_are_stopped_together_are_not_replaced() {
 }
 
 #[test]
-fn the_exit_ends_the_wait_for_it() {
+fn a_signalled_validator_is_replaced_without_further_delay_once_it_has_exited() {
     let mut disk = disk();
     let mut cluster = Cluster::start(&mut disk);
     signal(&mut cluster, 3);
@@ -72,7 +72,7 @@ fn an_ignored_signal_delays_a_replacement_only_until_the_timeout() {
 }
 
 #[test]
-fn the_last_validator_of_a_slow_start_is_waited_for() {
+fn after_a_full_restart_the_last_validator_gets_a_grace_period_before_it_is_replaced() {
     let mut disk = disk();
     let mut cluster = Cluster::start(&mut disk);
     for index in 0..4 {

@@ -61,7 +61,7 @@ fn the_lease_is_trusted_by_a_replica_that_watched_the_writes() {
 }
 
 #[test]
-fn a_pause_within_a_request_or_a_clock_that_jumps_back_is_a_gap() {
+fn the_lease_is_not_trusted_after_a_slow_request_or_a_clock_that_jumps_back() {
     for (first, second) in [
         (0..60_000, 60_000..60_001),
         (0..1, 2..60_000),
@@ -102,7 +102,7 @@ fn an_older_store_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn a_moved_store_is_accepted_without_its_lease() {
+fn a_moved_store_is_accepted_but_its_lease_is_not_trusted() {
     let mut witness = after(&[(0, 5), (1, 6)]);
     let moved = StorePosition {
         cluster: 8,
@@ -114,7 +114,7 @@ fn a_moved_store_is_accepted_without_its_lease() {
 }
 
 #[test]
-fn nobody_waits_to_campaign_for_an_empty_store() {
+fn a_replica_campaigns_without_delay_if_the_store_has_no_chain() {
     let mut witness = Witness::default();
     let empty = StorePosition {
         has_chain: false,
@@ -125,7 +125,7 @@ fn nobody_waits_to_campaign_for_an_empty_store() {
 }
 
 #[test]
-fn an_open_recovery_needs_a_witness_or_a_take_over() {
+fn an_open_recovery_is_suspended_if_the_replica_does_not_trust_the_lease() {
     let start = RegistryStart {
         counter: 1,
         id: StartId([1; 16]),
@@ -151,7 +151,7 @@ fn an_open_recovery_needs_a_witness_or_a_take_over() {
 }
 
 #[test]
-fn a_witness_keeps_its_stored_form() {
+fn the_json_format_of_the_witness_is_unchanged() {
     let text = r#"{"highest":{"cluster":7,"created_ms":100,"last_write":6,"has_chain":true},"asked_ms":1000,"saw_write":true}"#;
     let witness = after(&[(0, 5), (1, 6)]);
     assert_eq!(serde_json::to_string(&witness).unwrap(), text);

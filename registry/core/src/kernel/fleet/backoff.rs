@@ -1,4 +1,4 @@
-//! Restarts after crashes: back-off, and what counts as a crash loop.
+//! Delays the restart of a node that has crashed, and detects crash loops.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -8,24 +8,25 @@ use crate::Now;
 
 /// Back-off before the first restart of a validator after a crash.
 pub const BACKOFF_FIRST: Duration = Duration::from_millis(250);
-/// Longest back-off for a validator; it doubles up to here.
+/// Limit on the back-off of a validator, which doubles with each crash.
 pub const BACKOFF_MAX: Duration = Duration::from_secs(10);
-/// Back-off before the first restart of a node that does not vote: nobody misses it yet, and an
-/// image that cannot run must not be started in a storm.
+/// Back-off before the first restart of a node that does not vote. The chain does not need such a
+/// node yet, and an image that cannot run must not be restarted in a tight loop.
 pub const LEARNER_BACKOFF_FIRST: Duration = Duration::from_secs(2);
-/// Longest back-off for a node that does not vote; it quadruples up to here.
+/// Limit on the back-off of a node that does not vote, which quadruples with each crash.
 pub const LEARNER_BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// A node that was healthy for this long begins with the first back-off again.
 pub const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(30);
-/// Number of crashes …
+/// Number of crashes within [`LOOP_WINDOW`] that make a crash loop. A validator in a crash loop is
+/// replaced.
 pub const LOOP_CRASHES: usize = 3;
-/// … within this time that make a crash loop: a replacement is started beside the node.
+/// Time within which [`LOOP_CRASHES`] crashes make a crash loop.
 pub const LOOP_WINDOW: Duration = Duration::from_secs(60);
 
-/// Times of the newest crashes.
+/// Times of the most recent crashes, oldest first.
 pub type Crashes = VecDeque<Now>;
 
-/// Urgency of a restart.
+/// How urgently the chain needs a node back, which selects its back-off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Urgency {
     /// The node votes, or is to be in the genesis.
@@ -35,31 +36,35 @@ pub enum Urgency {
 }
 
 impl Urgency {
-    /// Returns the back-off after this many earlier failures.
-    fn delay(self, failures: u32) -> Duration {
-        let (first, factor, longest) = match self {
-            Self::Validator => (BACKOFF_FIRST, 2u32, BACKOFF_MAX),
-            Self::Learner => (LEARNER_BACKOFF_FIRST, 4, LEARNER_BACKOFF_MAX),
-        };
-        first
-            .saturating_mul(factor.saturating_pow(failures.min(12)))
-            .min(longest)
+    /// Returns the back-off after a failure that `earlier_failures` others have preceded.
+    fn delay(self, earlier_failures: u32) -> Duration {
+        let exponent = earlier_failures.min(12);
+        match self {
+            Self::Validator => BACKOFF_FIRST
+                .saturating_mul(2u32.saturating_pow(exponent))
+                .min(BACKOFF_MAX),
+            Self::Learner => LEARNER_BACKOFF_FIRST
+                .saturating_mul(4u32.saturating_pow(exponent))
+                .min(LEARNER_BACKOFF_MAX),
+        }
     }
 }
 
-/// Crashes of one node in a row.
+/// The recent crashes and refused starts of one node, and the back-off that follows from them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Backoff {
     crashes: u32,
+    /// Holds at most [`LOOP_CRASHES`] entries.
     latest: Crashes,
     next: Option<Now>,
     healthy_since: Option<Now>,
-    /// Starts in a row that failed for a reason outside the node, and the last such reason.
+    /// How many consecutive starts failed for a reason outside the node, and the last such reason.
     refusals: Option<(u32, Notice)>,
 }
 
 impl Backoff {
-    /// Returns the number of crashes since the node was last healthy for a while.
+    /// Returns the number of crashes in a row. It restarts with the first crash after the node has
+    /// been healthy for [`BACKOFF_RESET_AFTER`].
     pub fn crashes(&self) -> u32 {
         self.crashes
     }
@@ -69,57 +74,68 @@ impl Backoff {
         self.next
     }
 
-    /// Returns until when the node counts as caught in a crash loop, if it is in one.
+    /// Returns when the crash loop counts as over, if the most recent crashes form one. That time
+    /// may already have passed.
     pub fn loops_until(&self) -> Option<Now> {
-        let (first, last) = (self.latest.front()?, self.latest.back()?);
-        let many = self.latest.len() >= LOOP_CRASHES;
-        (many && last.saturating_sub(*first) <= LOOP_WINDOW).then(|| *last + LOOP_WINDOW)
+        let oldest_crash = *self.latest.front()?;
+        let newest_crash = *self.latest.back()?;
+
+        let is_crash_loop = self.latest.len() >= LOOP_CRASHES
+            && newest_crash.saturating_sub(oldest_crash) <= LOOP_WINDOW;
+        is_crash_loop.then(|| newest_crash + LOOP_WINDOW)
     }
 
-    /// Records a crash; returns the back-off.
+    /// Records a crash, and returns the back-off before the next start.
     pub fn crashed(&mut self, now: Now, urgency: Urgency) -> Duration {
-        if self
+        let had_recovered = self
             .healthy_since
-            .is_some_and(|since| now.saturating_sub(since) >= BACKOFF_RESET_AFTER)
-        {
+            .is_some_and(|since| now.saturating_sub(since) >= BACKOFF_RESET_AFTER);
+        if had_recovered {
             self.crashes = 0;
         }
-        let wait = urgency.delay(self.crashes);
-        self.refusals = None;
+
+        let delay = urgency.delay(self.crashes);
+        self.next = Some(now + delay);
         self.crashes = self.crashes.saturating_add(1);
         self.healthy_since = None;
-        self.next = Some(now + wait);
+
+        // The node has run, so the runtime no longer refuses to start it.
+        self.refusals = None;
+
         self.latest.push_back(now);
         if self.latest.len() > LOOP_CRASHES {
             self.latest.pop_front();
         }
-        wait
+        delay
     }
 
-    /// Records a start that the runtime refused, which is no crash; returns the back-off.
+    /// Records a start that the runtime refused, and returns the back-off before the next one.
+    /// A refusal does not count as a crash.
     pub fn refused(&mut self, now: Now, urgency: Urgency, fault: Notice) -> Duration {
-        let before = self.refusals.as_ref().map_or(0, |(count, _)| *count);
-        let wait = urgency.delay(before);
-        self.refusals = Some((before.saturating_add(1), fault));
-        self.next = Some(now + wait);
-        wait
+        let earlier_refusals = self.refusals.as_ref().map_or(0, |(count, _)| *count);
+        let delay = urgency.delay(earlier_refusals);
+
+        self.refusals = Some((earlier_refusals.saturating_add(1), fault));
+        self.next = Some(now + delay);
+        delay
     }
 
-    /// Returns why the runtime refused the node, unless it has run since.
+    /// Returns why the runtime refused to start the node, unless the node has run since.
     pub fn refusal(&self) -> Option<&Notice> {
         self.refusals.as_ref().map(|(_, fault)| fault)
     }
 
-    /// Whether the runtime has refused the node so often that another one should be tried.
+    /// Returns whether the runtime has refused the node so often that another should be tried.
     pub fn is_refused_repeatedly(&self) -> bool {
         self.refusals
             .as_ref()
             .is_some_and(|(count, _)| *count as usize >= LOOP_CRASHES)
     }
 
-    /// Allows a start at once, and forgets refusals.
+    /// Allows a start at once, and forgets the refused starts.
     pub fn retry(&mut self) {
-        (self.next, self.refusals) = (None, None);
+        self.next = None;
+        self.refusals = None;
     }
 
     /// Records that the node was started.
@@ -128,12 +144,12 @@ impl Backoff {
     }
 
     /// Records whether the node is healthy now.
-    pub fn healthy(&mut self, healthy: bool, now: Now) {
-        if !healthy {
-            self.healthy_since = None;
-        } else {
+    pub fn healthy(&mut self, is_healthy: bool, now: Now) {
+        if is_healthy {
             self.healthy_since.get_or_insert(now);
             self.refusals = None;
+        } else {
+            self.healthy_since = None;
         }
     }
 }
@@ -143,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn back_off_doubles_and_is_forgotten_after_health() {
+    fn the_backoff_doubles_up_to_its_limit_and_resets_after_a_healthy_period() {
         let mut backoff = Backoff::default();
         let mut now = Now::from_secs(1);
         let mut waits = Vec::new();
@@ -168,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_that_cannot_run_is_started_five_times_in_two_minutes() {
+    fn a_learner_that_always_crashes_is_started_at_most_five_times_in_two_minutes() {
         let (mut backoff, mut now, mut starts) = (Backoff::default(), Now::ZERO, 0);
         while now < Now::from_secs(120) {
             starts += 1;
@@ -178,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn three_crashes_within_a_minute_are_a_loop_until_a_minute_is_quiet() {
+    fn three_crashes_within_a_minute_are_a_crash_loop_until_a_minute_after_the_last() {
         let mut backoff = Backoff::default();
         let s = Now::from_secs;
         for at in [10, 45, 75] {

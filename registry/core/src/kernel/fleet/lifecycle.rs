@@ -8,14 +8,15 @@
 //!     └── not listed ──> Absent <── not listed ──┘   (only nodes that another tool creates)
 //! ```
 //!
-//! `Signalled` is a form of `Running`: somebody else is stopping the instance.
+//! `Signalled` and `Blocked` are forms of `Running`. In the first, somebody other than the registry
+//! is stopping the instance. In the second, the instance exists but its process cannot start.
 //!
 //! | not running because | started again by |
 //! |---|---|
 //! | it is new, crashed, was refused by the runtime, or was stopped by the registry | [`Starter::Registry`] |
 //! | somebody stopped, removed or drained it | [`Starter::Operator`] |
 //! | its Compose container does not exist | [`Starter::Creator`] |
-//! | it is `Blocked`, a form of `Running`: its image cannot be pulled, say | the runtime itself |
+//! | it is `Blocked`, for example because its image cannot be pulled | the runtime itself |
 //! | it is being removed | [`Starter::Nobody`] |
 
 use axolotl_common::{Zone, registry_api::Notice};
@@ -34,7 +35,8 @@ use crate::{
 
 /// What this process has seen of a node's instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Phase {
+enum InstancePhase {
+    /// This process has not seen the instance run.
     Pending,
     Running {
         since: Now,
@@ -44,19 +46,21 @@ enum Phase {
         since: Now,
         fault: Notice,
     },
-    /// Somebody else is stopping the instance.
+    /// Somebody other than the registry is stopping the instance, which has run `since` then.
     Signalled {
         since: Now,
         at: Now,
     },
+    /// The registry is stopping the instance, which has run `since` then.
     Stopping {
         since: Now,
     },
     Exited(InstanceEnd),
+    /// Another tool creates the instance, and the runtime does not list it. Holds the last exit.
     Absent(Option<InstanceEnd>),
 }
 
-/// What moves an instance to its next phase.
+/// An event that may move an instance to another phase.
 #[derive(Clone, Debug)]
 pub(super) enum Transition {
     /// The registry started the instance at this time.
@@ -69,9 +73,9 @@ pub(super) enum Transition {
     Signalled(Now),
     /// The instance exited, or failed to start.
     Exited(InstanceEnd),
-    /// A listing includes the instance, or does not.
+    /// The runtime listed its instances. The flag says whether this one was among them.
     Listed(bool),
-    /// The runtime reports at this time why the instance cannot run, or that it can.
+    /// The runtime reports at this time why the instance cannot run, or with `None` that it can.
     Blocked(Now, Option<Notice>),
     /// What kept the node from starting was resolved at this time.
     Retry(Now),
@@ -84,7 +88,8 @@ pub enum Starter {
     Registry,
     /// An operator, by starting the node or the whole system.
     Operator,
-    /// The tool that creates the instance. One created by the registry would have an empty volume, and take the name.
+    /// The tool that creates the instance, such as Compose. If the registry created it instead, it
+    /// would have an empty volume, and would take the name that the tool needs.
     Creator,
     /// Nobody: a removal is irrevocable.
     Nobody,
@@ -93,16 +98,17 @@ pub enum Starter {
 /// A node that the registry starts and stops.
 #[derive(Clone, Debug)]
 pub struct Managed {
-    /// Durable part.
+    /// The part that is stored.
     pub record: ManagedRecord,
-    /// Crashes in a row.
+    /// The recent crashes and refused starts.
     pub backoff: Backoff,
     /// Whether the runtime has the node's data, as far as this process knows.
     pub has_data: bool,
-    /// Whether the stop on record is a predecessor's. It stays there until an exit needs the explanation, since a container keeps its
-    /// token through restarts.
+    /// Whether an earlier registry process ordered the stop on record. That process may still call
+    /// the runtime at any time, and a container keeps its token through restarts. So such an order
+    /// stays on record until it has explained an exit.
     pub(super) inherits_stop: bool,
-    phase: Phase,
+    phase: InstancePhase,
 }
 
 impl Managed {
@@ -112,44 +118,51 @@ impl Managed {
             record,
             backoff: Backoff::default(),
             has_data: false,
-            phase: Phase::Pending,
+            phase: InstancePhase::Pending,
         }
     }
 
+    /// Moves the instance to its next phase. Ignores a transition that does not apply to the
+    /// current phase.
     pub(super) fn apply(&mut self, transition: Transition) {
-        let is_given = self.record.origin == InstanceOrigin::Given;
+        use InstancePhase::{Absent, Blocked, Exited, Pending, Running, Signalled, Stopping};
+        let is_created_by_other_tool = self.record.origin == InstanceOrigin::Given;
+
         self.phase = match (self.phase.clone(), transition) {
-            (phase @ (Phase::Blocked { .. } | Phase::Signalled { .. }), Transition::Seen(_)) => {
-                phase
+            // The runtime also reports a blocked or signalled instance as running, so that report
+            // does not end these phases. Nor does it change a start time that is already known.
+            (phase @ (Blocked { .. } | Signalled { .. }), Transition::Seen(_)) => phase,
+            (Running { since } | Stopping { since }, Transition::Seen(_)) => Running { since },
+            (_, Transition::Spawned(since) | Transition::Seen(since)) => Running { since },
+
+            // A blocked instance keeps the time at which it was first blocked.
+            (Running { .. }, Transition::Blocked(since, Some(fault)))
+            | (Blocked { since, .. }, Transition::Blocked(_, Some(fault))) => {
+                Blocked { since, fault }
+            }
+            (Blocked { .. }, Transition::Blocked(since, None)) => Running { since },
+
+            (Running { since } | Signalled { since, .. }, Transition::Signalled(at)) => {
+                Signalled { since, at }
             }
             (
-                Phase::Running { since } | Phase::Signalled { since, .. },
-                Transition::Signalled(at),
-            ) => Phase::Signalled { since, at },
-            (Phase::Running { .. }, Transition::Blocked(since, Some(fault)))
-            | (Phase::Blocked { since, .. }, Transition::Blocked(_, Some(fault))) => {
-                Phase::Blocked { since, fault }
-            }
-            (Phase::Blocked { .. }, Transition::Blocked(since, None)) => Phase::Running { since },
-            (Phase::Exited(ended), Transition::Retry(at)) => {
-                Phase::Exited(InstanceEnd { at, ..ended })
-            }
-            (Phase::Running { since } | Phase::Stopping { since }, Transition::Seen(_))
-            | (_, Transition::Spawned(since) | Transition::Seen(since)) => Phase::Running { since },
-            (
-                Phase::Running { since }
-                | Phase::Blocked { since, .. }
-                | Phase::Signalled { since, .. },
+                Running { since } | Blocked { since, .. } | Signalled { since, .. },
                 Transition::StopRequested,
-            ) => Phase::Stopping { since },
-            (_, Transition::Exited(ended)) => Phase::Exited(ended),
-            (Phase::Pending, Transition::Listed(false)) if is_given => Phase::Absent(None),
-            (Phase::Exited(ended), Transition::Listed(false)) if is_given => {
-                Phase::Absent(Some(ended))
+            ) => Stopping { since },
+            (_, Transition::Exited(end)) => Exited(end),
+
+            // A retry moves the time of the exit forward, so that a validator again has the full
+            // timeout to start before it is declared failed.
+            (Exited(end), Transition::Retry(at)) => Exited(InstanceEnd { at, ..end }),
+
+            // Only an instance of another tool can be absent: the registry recreates its own.
+            (Pending, Transition::Listed(false)) if is_created_by_other_tool => Absent(None),
+            (Exited(end), Transition::Listed(false)) if is_created_by_other_tool => {
+                Absent(Some(end))
             }
-            (Phase::Absent(ended), Transition::Listed(true)) => {
-                ended.map_or(Phase::Pending, Phase::Exited)
-            }
+            (Absent(None), Transition::Listed(true)) => Pending,
+            (Absent(Some(end)), Transition::Listed(true)) => Exited(end),
+
             (
                 phase,
                 Transition::StopRequested
@@ -163,64 +176,69 @@ impl Managed {
 
     /// Returns who starts the node when it is not running.
     pub fn starter(&self) -> Starter {
-        match (self.record.removing, &self.phase, self.record.stopped) {
-            (Some(_), ..) => Starter::Nobody,
-            (None, Phase::Absent(_), _) => Starter::Creator,
-            (None, _, Some(_)) => Starter::Operator,
-            (None, _, None) => Starter::Registry,
+        if self.record.removing.is_some() {
+            Starter::Nobody
+        } else if matches!(self.phase, InstancePhase::Absent(_)) {
+            Starter::Creator
+        } else if self.record.stopped.is_some() {
+            Starter::Operator
+        } else {
+            Starter::Registry
         }
     }
 
-    /// Returns whether the node runs, or why not.
+    /// Returns since when the node runs, or why it does not.
     pub(crate) fn fact(&self) -> RuntimeFact {
+        use InstancePhase::{Absent, Blocked, Exited, Pending, Running, Signalled, Stopping};
+
         match (&self.phase, self.record.stopped) {
-            (
-                Phase::Running { since }
-                | Phase::Signalled { since, .. }
-                | Phase::Stopping { since },
-                _,
-            ) => RuntimeFact::Running(*since),
-            (Phase::Blocked { fault, .. }, _) => RuntimeFact::Down(Reason::Exited {
+            (Running { since } | Signalled { since, .. } | Stopping { since }, _) => {
+                RuntimeFact::Running(*since)
+            }
+            (Blocked { fault, .. }, _) => RuntimeFact::Down(Reason::Exited {
                 how: Crash::StartFailed {
                     fault: fault.clone(),
                 },
                 crashes: 0,
             }),
+
+            // In the remaining phases no instance runs. A deliberate stop explains that best.
             (_, Some(how)) => RuntimeFact::Stopped(Reason::Stopped { how }),
-            (Phase::Pending, None) => RuntimeFact::Down(Reason::NotStartedYet),
-            (Phase::Absent(None), None) => RuntimeFact::Down(Reason::NoContainer),
-            (Phase::Exited(ended) | Phase::Absent(Some(ended)), None) => match &ended.how {
+            (Pending, None) => RuntimeFact::Down(Reason::NotStartedYet),
+            (Absent(None), None) => RuntimeFact::Down(Reason::NoContainer),
+            (Exited(end) | Absent(Some(end)), None) => match &end.how {
                 EndCause::ByRegistry => RuntimeFact::Stopped(Reason::StoppedByRegistry),
                 how => RuntimeFact::Down(Reason::of_end(how, self.backoff.crashes())),
             },
         }
     }
 
-    /// Whether the registry keeps the node running.
+    /// Returns whether the registry keeps the node running.
     pub fn is_wanted(&self) -> bool {
         self.starter() == Starter::Registry
     }
 
-    /// Whether the instance runs, or the runtime is trying to run it.
+    /// Returns whether the instance runs, or the runtime is trying to run it.
     pub fn is_running(&self) -> bool {
         matches!(
             self.phase,
-            Phase::Running { .. }
-                | Phase::Blocked { .. }
-                | Phase::Signalled { .. }
-                | Phase::Stopping { .. }
+            InstancePhase::Running { .. }
+                | InstancePhase::Blocked { .. }
+                | InstancePhase::Signalled { .. }
+                | InstancePhase::Stopping { .. }
         )
     }
 
-    /// Whether the registry is stopping the instance, whose exit is not reported yet.
+    /// Returns whether the registry is stopping the instance, whose exit is not reported yet.
     pub fn is_stopping(&self) -> bool {
-        matches!(self.phase, Phase::Stopping { .. })
+        matches!(self.phase, InstancePhase::Stopping { .. })
     }
 
-    /// Returns when somebody else last signalled the instance to exit, if it still runs.
+    /// Returns when somebody other than the registry last signalled the instance to exit, if the
+    /// instance still runs.
     pub(super) fn signalled_at(&self) -> Option<Now> {
         match self.phase {
-            Phase::Signalled { at, .. } => Some(at),
+            InstancePhase::Signalled { at, .. } => Some(at),
             _ => None,
         }
     }
@@ -228,31 +246,33 @@ impl Managed {
     /// Returns since when the instance exists and cannot run.
     pub fn blocked_since(&self) -> Option<Now> {
         match self.phase {
-            Phase::Blocked { since, .. } => Some(since),
+            InstancePhase::Blocked { since, .. } => Some(since),
             _ => None,
         }
     }
 
     /// Returns why the runtime does not run the node, although the registry wants it to.
     pub fn refusal(&self) -> Option<&Notice> {
+        if !self.is_wanted() {
+            return None;
+        }
         match &self.phase {
-            _ if !self.is_wanted() => None,
-            Phase::Blocked { fault, .. } => Some(fault),
+            InstancePhase::Blocked { fault, .. } => Some(fault),
             _ => self.backoff.refusal(),
         }
     }
 
-    /// Returns how the instance exited, unless it runs.
+    /// Returns how and when the instance exited, unless it runs again.
     pub fn ended(&self) -> Option<&InstanceEnd> {
         match &self.phase {
-            Phase::Exited(ended) | Phase::Absent(Some(ended)) => Some(ended),
+            InstancePhase::Exited(end) | InstancePhase::Absent(Some(end)) => Some(end),
             _ => None,
         }
     }
 
-    /// Returns when the exit was observed; for an earlier one, the start of the registry.
+    /// Returns when the exit was observed, or the start of this process if none was observed.
     pub fn ended_at(&self) -> Now {
-        self.ended().map_or(Now::ZERO, |ended| ended.at)
+        self.ended().map_or(Now::ZERO, |end| end.at)
     }
 
     /// Returns the instance, if it runs.
@@ -262,35 +282,35 @@ impl Managed {
 
     /// Returns the zone of the machine that runs the node, or ran it last, if it is known.
     pub fn zone(&self) -> Option<&Zone> {
-        self.record
-            .instance
-            .as_ref()?
-            .machine
-            .as_ref()?
-            .zone
-            .as_ref()
+        let instance = self.record.instance.as_ref()?;
+        instance.machine.as_ref()?.zone.as_ref()
     }
 
-    /// Returns the instance on record as running, if the node should run on a machine that may not answer now.
+    /// Returns the instance on record as a running one, for a runtime to assume while the node's
+    /// machine does not answer. Returns `None` unless the node should run on a known machine.
     pub fn on_record(&self) -> Option<ListedInstance> {
         let instance = self.record.instance.clone()?;
-        let is_on_machine = instance.machine.is_some() && self.is_wanted();
-        is_on_machine.then_some(ListedInstance {
+        let should_run_on_machine = instance.machine.is_some() && self.is_wanted();
+        should_run_on_machine.then_some(ListedInstance {
             instance,
             origin: self.record.origin,
             ended: None,
         })
     }
 
-    /// Returns the address at which the host reaches a node's JSON-RPC. The runtime knows the place; whether the node has a
-    /// certificate shows in the address that it registered.
-    pub(crate) fn public_rpc_url(&self, registered: &str) -> Option<String> {
+    /// Returns the URL at which the host reaches the node's JSON-RPC server.
+    ///
+    /// The runtime knows host and port, but not whether the node has a TLS certificate. So the
+    /// scheme becomes `https` if the URL that the node registered has it.
+    pub(crate) fn public_rpc_url(&self, registered_url: &str) -> Option<String> {
         let instance = self.record.instance.as_ref()?;
         let url = instance.public_rpc_url.as_deref()?;
-        let place = url.strip_prefix("http://");
-        Some(match place {
-            Some(place) if registered.starts_with("https://") => format!("https://{place}"),
-            _ => url.to_owned(),
-        })
+
+        if registered_url.starts_with("https://")
+            && let Some(address) = url.strip_prefix("http://")
+        {
+            return Some(format!("https://{address}"));
+        }
+        Some(url.to_owned())
     }
 }

@@ -1,6 +1,8 @@
-//! Where the site's archives end. If the whole site is an old copy, they are the only witnesses.
+//! Tracks where the site's archives end. If the whole site is an old copy, only an archive can show
+//! that the chain went further.
 //!
-//! A later epoch cannot be verified with an old store, so nothing here is stored. Archivers repeat their reports.
+//! An old store cannot verify a later epoch, so nothing here is stored. The archivers repeat their
+//! reports instead.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,89 +13,99 @@ use axolotl_common::{
 
 use crate::{Now, kernel::membership::chain::TrackedChain, mutant};
 
-/// Most archives that are remembered. Each has an archiver of its own, and a site has one or two.
+/// Limit on the remembered archives. Each has an archiver of its own, and a site has one or two.
 pub(crate) const MAX_ARCHIVES: usize = 8;
-/// How long after its start the registry lets nodes wait for the archive, which must not become necessary for blocks.
+/// How long after its start the registry lets nodes wait for the archiver's first report. The wait
+/// is bounded, because producing blocks must not depend on the archive.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// See the [module](self).
+/// The archivers' last reports, and the operator's request to disown an archived timeline.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Archives {
-    /// The last report about each place. An archiver of release 0.5 names none.
+    /// The last report about each archive, by the hash of its location. An archiver of release 0.5
+    /// reports no location.
     ends: BTreeMap<Option<Hash>, ArchiveEnd>,
+    /// Whether this registry runs an archiver for a chain that already exists.
     is_expected: bool,
-    /// The operator's last request to disown a timeline, until no archive ends on that one.
-    disowning: Option<(Epoch, Disowning)>,
+    /// The operator's last request to disown a timeline. It is kept while an archive still ends on
+    /// that timeline.
+    disowning: Option<(Epoch, DisownProgress)>,
 }
 
-/// How far a request to disown a timeline has come.
+/// The state of an operator's request to disown a timeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Disowning {
-    /// The archivers are to mark the timeline.
+enum DisownProgress {
+    /// The archivers are asked to mark the timeline as disowned.
     Requested,
-    /// An archiver has seen it grow. The request has ended, or it would take effect at the other
-    /// site's next pause.
+    /// An archiver has seen the timeline grow, so another site still runs it. The request is not
+    /// retried, because it would then succeed as soon as that site pauses.
     Refused,
 }
 
 impl Archives {
-    /// `is_expected` says whether this registry runs an archiver for a chain that exists.
-    pub(crate) fn new(is_expected: bool) -> Self {
+    /// Creates the state without any report. `expects_report` says whether this registry runs an
+    /// archiver for a chain that already exists.
+    pub(crate) fn new(expects_report: bool) -> Self {
         Self {
-            is_expected,
+            is_expected: expects_report,
             ..Self::default()
         }
     }
 
-    /// Whether this registry's archiver has not reported yet.
+    /// Returns whether this registry runs an archiver, and no archiver has reported yet.
     pub(crate) fn is_unread(&self) -> bool {
         self.is_expected && self.ends.is_empty()
     }
 
-    /// Whether the archiver is about to say how far the archive reaches.
+    /// Returns whether starting nodes should still wait for the archiver's first report.
     pub(crate) fn is_awaited(&self, now: Now) -> bool {
         self.is_unread() && now < ARCHIVE_TIMEOUT
     }
 
-    pub(crate) fn report(&mut self, place: Option<Hash>, end: ArchiveEnd) {
-        if self.ends.len() < MAX_ARCHIVES || self.ends.contains_key(&place) {
-            self.ends.insert(place, end);
+    /// Records where the archive at a location ends.
+    pub(crate) fn report(&mut self, location_hash: Option<Hash>, end: ArchiveEnd) {
+        if self.ends.len() < MAX_ARCHIVES || self.ends.contains_key(&location_hash) {
+            self.ends.insert(location_hash, end);
         }
+
+        // A request to disown a timeline is complete once no archive ends on that timeline.
         self.disowning = self
             .disowning
-            .filter(|(timeline, _)| self.ends_on(*timeline));
+            .filter(|(timeline, _)| self.any_ends_on(*timeline));
     }
 
+    /// Records the operator's request to disown a timeline.
     pub(crate) fn disown(&mut self, timeline: Epoch) {
-        self.disowning = Some((timeline, Disowning::Requested));
+        self.disowning = Some((timeline, DisownProgress::Requested));
     }
 
-    /// Ends the request to disown a timeline that still grows.
+    /// Refuses the request to disown a timeline, because an archiver has seen that timeline grow.
     pub(crate) fn refuse_disown(&mut self, timeline: Epoch) {
         if self.disowned() == Some(timeline) {
-            self.disowning = Some((timeline, Disowning::Refused));
+            self.disowning = Some((timeline, DisownProgress::Refused));
         }
     }
 
     /// Returns the timeline that the archivers are to mark as disowned.
     pub(crate) fn disowned(&self) -> Option<Epoch> {
-        let (timeline, stage) = self.disowning?;
-        (stage == Disowning::Requested).then_some(timeline)
+        let (timeline, progress) = self.disowning?;
+        (progress == DisownProgress::Requested).then_some(timeline)
     }
 
     /// Returns the timeline that was not disowned because it still grew.
     pub(crate) fn growing(&self) -> Option<Epoch> {
-        let (timeline, stage) = self.disowning?;
-        (stage == Disowning::Refused).then_some(timeline)
+        let (timeline, progress) = self.disowning?;
+        (progress == DisownProgress::Refused).then_some(timeline)
     }
 
-    fn ends_on(&self, timeline: Epoch) -> bool {
+    fn any_ends_on(&self, timeline: Epoch) -> bool {
         self.ends
             .values()
-            .any(|end| end.frontier.is_some_and(|at| at.timeline == Some(timeline)))
+            .filter_map(|end| end.frontier)
+            .any(|frontier| frontier.timeline == Some(timeline))
     }
 
-    /// Returns an archive that has passed the store's epoch.
+    /// Returns an archive that shows that the store's epoch has ended.
     pub(crate) fn ahead_of(&self, chain: &TrackedChain) -> Option<&ArchiveEnd> {
         self.ends.values().find(|end| {
             has_passed(end, chain, chain.validators.epoch()) && !mutant!(LaterArchiveIgnored)
@@ -105,45 +117,57 @@ impl Archives {
         self.ends.values().find_map(|end| end.fork)
     }
 
-    /// Returns the certificates for a validator that the store cannot take: those of a later epoch, or of the other side of a fork.
-    /// The store may be too old to know that validator.
+    /// Returns the archived certificates that the registry passes on to a validator without
+    /// verifying or storing them: those of a later epoch, and those of the other side of a fork.
     pub(crate) fn unverified(
         &self,
         chain: &TrackedChain,
         key: &PublicKey,
     ) -> impl Iterator<Item = &CommitCertificate> {
+        // The store may be too old to know the validator, so the archive's validators count too.
         let ends = self
             .ends
             .values()
             .filter(|end| chain.has_named(key) || end.validators.contains(key));
+
         ends.flat_map(|end| {
-            let is_later = |one: &&CommitCertificate| one.epoch > chain.validators.epoch();
-            let first = end.certificate.as_ref().filter(|one| {
-                end.fork.is_some() || (is_later(one) && end.timeline == chain.timeline())
+            let is_of_later_epoch =
+                |certificate: &&CommitCertificate| certificate.epoch > chain.validators.epoch();
+
+            let near_store_epoch = end.certificate.as_ref().filter(|certificate| {
+                let is_on_same_timeline = end.timeline == chain.timeline();
+                end.fork.is_some() || (is_of_later_epoch(certificate) && is_on_same_timeline)
             });
-            first.into_iter().chain(
-                end.frontier_certificate
-                    .as_ref()
-                    .filter(is_later)
-                    .filter(|_| !mutant!(ArchivedHeadWithheld)),
-            )
+            let at_frontier = end
+                .frontier_certificate
+                .as_ref()
+                .filter(is_of_later_epoch)
+                .filter(|_| !mutant!(ArchivedHeadWithheld));
+            near_store_epoch.into_iter().chain(at_frontier)
         })
     }
 }
 
-/// Whether an archive shows that an epoch of this site has ended.
+/// Returns whether an archive shows that `epoch` of this site has ended, or that its timeline was
+/// abandoned.
 pub(crate) fn has_passed(end: &ArchiveEnd, chain: &TrackedChain, epoch: Epoch) -> bool {
-    let copy = Frontier {
+    let Some(archived) = end.frontier else {
+        return false;
+    };
+
+    // The store does not know the timeline of an epoch above its own.
+    let site_position = Frontier {
         timeline: (epoch <= chain.validators.epoch()).then(|| chain.timeline()),
         ..Frontier::new(epoch, Height(0))
     };
-    end.frontier.is_some_and(|archived| {
-        // This store's own change is under way. The old validators may still be needed to complete it.
-        let is_pending =
-            end.frontier_certificate.is_none() && chain.records.contains_key(&archived.epoch);
-        matches!(
-            archived.compare(&copy),
-            FrontierGap::Epoch | FrontierGap::Timeline
-        ) && !is_pending
-    })
+    let is_archive_ahead = matches!(
+        archived.compare(&site_position),
+        FrontierGap::Epoch | FrontierGap::Timeline
+    );
+
+    // If the store has the record of the archive's epoch, and that epoch has decided no block yet,
+    // the site's own change is under way. The old validators may still be needed to complete it.
+    let is_own_change_under_way =
+        end.frontier_certificate.is_none() && chain.records.contains_key(&archived.epoch);
+    is_archive_ahead && !is_own_change_under_way
 }

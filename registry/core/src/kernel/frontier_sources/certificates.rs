@@ -1,7 +1,9 @@
-//! The highest certificate of each epoch.
+//! Keeps the highest known commit certificate of each epoch.
 //!
-//! An old copy can verify only a certificate of its own epoch, so the last one of every ended epoch is kept too. Heartbeats seldom
-//! show that very block. The registry asks for it, which also completes a store of an earlier release.
+//! A node on an old copy of its disk can verify only a certificate of its own epoch. So besides the
+//! highest certificate of the chain, the registry keeps the last one of every ended epoch, the
+//! epoch's *end*. A heartbeat rarely happens to carry exactly that certificate, so the registry
+//! asks the nodes for it. That also fills in the ends that a store of an earlier release lacks.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,28 +25,31 @@ use crate::{
     },
 };
 
-/// Shortest time between two writes. It is below the heartbeat interval, so that a lone validator's every report is stored.
+/// Shortest time between two writes of the highest certificate. It is below the heartbeat interval,
+/// so that on a chain with one validator the certificate of every heartbeat is stored.
 const WRITE_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Why a node's head is not a block of the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Contradiction {
-    /// An operator gave the block up.
+    /// The block is above the base of a forced or restart record, so an operator gave it up.
     Abandoned,
-    /// Old copies or retired keys have certified it.
+    /// The block has a valid certificate, which old copies or retired keys must have signed.
     Fork,
 }
 
-/// See the [module](self).
+/// The highest certificate of the chain, and the end of each earlier epoch.
 #[derive(Clone, Debug)]
 pub(crate) struct Certificates {
     highest: Option<Certified>,
+    /// Whether the store holds the current value of `highest`.
     is_stored: bool,
+    /// The earliest time at which `highest` may be written again.
     next_write: Now,
     ends: BTreeMap<Epoch, EpochEnd>,
-    /// Ended epochs whose last certificate is not confirmed, each with the nodes that have answered.
+    /// Ended epochs whose last certificate is unconfirmed, each with the nodes that have answered.
     wanted: BTreeMap<Epoch, BTreeSet<PublicKey>>,
-    /// The epoch in force when `wanted` was last extended.
+    /// Every ended epoch below this one has been examined for an unconfirmed end.
     reviewed: Epoch,
     /// Trusted nodes whose last heartbeat contradicts the chain.
     contradictions: BTreeMap<PublicKey, Contradiction>,
@@ -65,59 +70,61 @@ impl Certificates {
 
     /// Returns the highest certificate, unless an operator has given up its timeline.
     pub(crate) fn highest(&self, chain: &TrackedChain) -> Option<&CommitCertificate> {
-        let highest = self
-            .highest
-            .as_ref()
-            .filter(|one| one.timeline == chain.timeline());
-        highest.map(|one| &one.certificate)
+        let highest = self.highest.as_ref()?;
+        (highest.timeline == chain.timeline()).then_some(&highest.certificate)
     }
 
-    /// Returns the highest certificate of one epoch.
+    /// Returns the highest known certificate of one epoch.
     pub(crate) fn of(&self, epoch: Epoch) -> Option<&CommitCertificate> {
-        let highest = self
+        let highest_if_in_epoch = self
             .highest
             .iter()
-            .map(|one| &one.certificate)
-            .filter(|one| one.epoch == epoch);
-        highest
-            .chain(self.ends.get(&epoch).map(|end| &end.certificate))
-            .max_by_key(|one| one.height)
+            .map(|highest| &highest.certificate)
+            .filter(|certificate| certificate.epoch == epoch);
+        let epoch_end = self.ends.get(&epoch).map(|end| &end.certificate);
+
+        highest_if_in_epoch
+            .chain(epoch_end)
+            .max_by_key(|certificate| certificate.height)
     }
 
-    /// Returns the newest certificate with a key's precommit. A node of release 0.5 checks nothing else.
+    /// Returns the newest certificate of the current timeline that contains a precommit by `key`.
+    /// That is the only kind of proof that a node of release 0.5 checks.
     pub(crate) fn signed_by(
         &self,
         chain: &TrackedChain,
         key: &PublicKey,
     ) -> Option<&CommitCertificate> {
-        let ends = self
+        let ends_newest_first = self
             .ends
             .range(chain.timeline()..)
             .rev()
             .map(|(_, end)| &end.certificate);
+
         self.highest(chain)
             .into_iter()
-            .chain(ends)
-            .find(|one| one.precommit_of(key).is_some())
+            .chain(ends_newest_first)
+            .find(|certificate| certificate.precommit_of(key).is_some())
     }
 
-    /// Returns the epochs whose last certificate a node is to send, the newest first.
-    pub(crate) fn wanted_from(&self, key: &PublicKey, its_epoch: Epoch) -> Vec<Epoch> {
-        let open = self
-            .wanted
-            .range(..its_epoch)
+    /// Returns the epochs whose last certificate a node in `node_epoch` should send, newest first.
+    pub(crate) fn wanted_from(&self, key: &PublicKey, node_epoch: Epoch) -> Vec<Epoch> {
+        self.wanted
+            .range(..node_epoch)
             .rev()
-            .take(FrontierProofs::MAX);
-        open.filter(|(_, answered)| !answered.contains(key))
+            .take(FrontierProofs::MAX)
+            .filter(|(_, responders)| !responders.contains(key))
             .map(|(epoch, _)| *epoch)
             .collect()
     }
 
+    /// Returns how the head in a node's last heartbeat contradicts the chain, if it does.
     pub(crate) fn contradiction(&self, key: &PublicKey) -> Option<Contradiction> {
         self.contradictions.get(key).copied()
     }
 
-    /// Handles the certificates in a trusted node's heartbeat: that of its head, and those that were wanted.
+    /// Handles the certificates in a trusted node's heartbeat: that of its head, and the epoch ends
+    /// that the registry asked for.
     pub(crate) fn heartbeat(
         &mut self,
         chain: &TrackedChain,
@@ -127,96 +134,116 @@ impl Certificates {
         out: &mut Output,
     ) {
         for end in ends.into_iter().take(FrontierProofs::MAX) {
-            self.note_end(chain, key, end, out);
+            self.on_reported_end(chain, key, end, out);
         }
-        match head.as_ref().and_then(|head| self.judge(chain, head)) {
+
+        let contradiction = head
+            .as_ref()
+            .and_then(|head| self.find_contradiction(chain, head));
+        match contradiction {
             Some(contradiction) => self.contradictions.insert(key, contradiction),
             None => self.contradictions.remove(&key),
         };
+
         self.raise(chain, head, out);
     }
 
-    /// Notes the epochs that have ended since the last call. A recovery's record is its own proof.
+    /// Starts to ask for the last certificate of the epochs that have ended since the last call.
     pub(crate) fn review(&mut self, chain: &TrackedChain) {
         for (set, successor) in chain.ended_since(self.reviewed) {
-            if successor.record.kind.is_planned()
-                && !self.ends.get(&set.epoch()).is_some_and(|end| end.is_last)
-            {
+            // If a recovery ended the epoch, its record proves the end without a certificate.
+            let ended_by_block = successor.record.kind.is_planned();
+            let is_end_confirmed = self.ends.get(&set.epoch()).is_some_and(|end| end.is_last);
+            if ended_by_block && !is_end_confirmed {
                 self.wanted.entry(set.epoch()).or_default();
             }
         }
         self.reviewed = chain.validators.epoch();
     }
 
-    /// Takes a higher certificate. Only the validators in force prove anything: retired keys may have been stolen.
+    /// Makes `certificate` the highest one if it is valid and higher. Then stores the highest
+    /// certificate, at most once per [`WRITE_INTERVAL`].
     pub(crate) fn raise(
         &mut self,
         chain: &TrackedChain,
         certificate: Option<CommitCertificate>,
         out: &mut Output,
     ) {
-        let is_higher = |one: &CommitCertificate| {
-            self.highest(chain)
-                .is_none_or(|known| Frontier::from(one).is_beyond(&known.into()))
-        };
-        let is_final = |one: &CommitCertificate| {
-            one.verify(&chain.document.chain(), &chain.validators)
-                .is_ok()
-        };
-        if let Some(certificate) = certificate.filter(is_higher).filter(is_final) {
-            let timeline = chain.timeline();
-            let before = self.highest.replace(Certified {
-                timeline,
+        if let Some(certificate) = certificate
+            && self.is_valid_and_higher(chain, &certificate)
+        {
+            let replaced = self.highest.replace(Certified {
+                timeline: chain.timeline(),
                 certificate,
             });
-            if let Some(Certified { certificate, .. }) = before
+            self.is_stored = false;
+
+            // If the replaced certificate belongs to an ended epoch, keep it as the provisional end
+            // of that epoch, until the nodes report the true one.
+            if let Some(Certified { certificate, .. }) = replaced
                 && certificate.epoch < chain.validators.epoch()
                 && !self.ends.contains_key(&certificate.epoch)
             {
-                self.store_end(
-                    EpochEnd {
-                        certificate,
-                        is_last: false,
-                    },
-                    out,
-                );
+                let provisional_end = EpochEnd {
+                    certificate,
+                    is_last: false,
+                };
+                self.store_end(provisional_end, out);
             }
-            self.is_stored = false;
         }
+
         if let Some(highest) = &self.highest
             && !self.is_stored
             && out.at.now >= self.next_write
             && !mutant!(CertificateNotStored)
         {
             out.persist(Write::Certified(highest.clone()));
-            (self.is_stored, self.next_write) = (true, out.at.now + WRITE_INTERVAL);
+            self.is_stored = true;
+            self.next_write = out.at.now + WRITE_INTERVAL;
         }
     }
 
-    /// Takes a node's answer. The highest one counts as the last once more nodes have answered than may lie.
-    fn note_end(
+    /// Returns whether a certificate is above the highest one, and signed by the validators in
+    /// force. Those of earlier epochs prove nothing, because retired keys may have been stolen.
+    fn is_valid_and_higher(&self, chain: &TrackedChain, certificate: &CommitCertificate) -> bool {
+        let is_higher = self
+            .highest(chain)
+            .is_none_or(|highest| Frontier::from(certificate).is_beyond(&highest.into()));
+        is_higher
+            && certificate
+                .verify(&chain.document.chain(), &chain.validators)
+                .is_ok()
+    }
+
+    /// Handles a node's answer to the request for an epoch's last certificate. The highest answer
+    /// is confirmed as the last once more nodes have answered than can be Byzantine.
+    fn on_reported_end(
         &mut self,
         chain: &TrackedChain,
         key: PublicKey,
-        answer: CommitCertificate,
+        reported: CommitCertificate,
         out: &mut Output,
     ) {
-        let epoch = answer.epoch;
-        let Some(answered) = self
-            .wanted
-            .get_mut(&epoch)
-            .filter(|_| chain.is_certified(&answer))
-        else {
+        let epoch = reported.epoch;
+        let Some(responders) = self.wanted.get_mut(&epoch) else {
             return;
         };
-        answered.insert(key);
-        let is_last = answered.len() >= chain.enough(chain.validators.len());
+        if !chain.is_certified(&reported) {
+            return;
+        }
+
+        responders.insert(key);
+        let is_last = responders.len() >= chain.enough(chain.validators.len());
         if is_last {
             self.wanted.remove(&epoch);
         }
-        let higher = self.of(epoch).filter(|known| known.height >= answer.height);
+
+        let certificate = match self.of(epoch) {
+            Some(known) if known.height >= reported.height => known.clone(),
+            _ => reported,
+        };
         let end = EpochEnd {
-            certificate: higher.cloned().unwrap_or(answer),
+            certificate,
             is_last,
         };
         if self.ends.get(&epoch) != Some(&end) {
@@ -231,29 +258,45 @@ impl Certificates {
         self.ends.insert(end.certificate.epoch, end);
     }
 
-    /// Compares a node's head with what is known of its epoch.
-    fn judge(&self, chain: &TrackedChain, head: &CommitCertificate) -> Option<Contradiction> {
-        let (epoch, timeline) = (head.epoch, chain.timeline());
-        let copy = Frontier::from(head).with_timeline(timeline);
-        let contradicts =
-            |known: Frontier| known.with_timeline(timeline).compare(&copy) == FrontierGap::Fork;
-        let later = chain
+    /// Returns how a node's head contradicts what the registry knows about the head's epoch.
+    fn find_contradiction(
+        &self,
+        chain: &TrackedChain,
+        head: &CommitCertificate,
+    ) -> Option<Contradiction> {
+        let epoch = head.epoch;
+
+        // Put both positions on one timeline, so that only epoch, height and hash are compared.
+        let timeline = chain.timeline();
+        let head_position = Frontier::from(head).with_timeline(timeline);
+        let contradicts_head = |known: Frontier| {
+            known.with_timeline(timeline).compare(&head_position) == FrontierGap::Fork
+        };
+
+        // Look for a later recovery that continued the chain from below the node's head. If data
+        // loss was accepted for that recovery, the head was given up on purpose.
+        let recovery_below_head = chain
             .records
             .range(epoch..)
-            .map(|(_, signed)| &signed.record);
-        let recovered = later
+            .map(|(_, signed)| &signed.record)
             .take_while(|record| record.number <= chain.validators.epoch())
             .filter(|record| record.number > epoch && record.kind.takes_effect_between_blocks())
-            .find(|record| contradicts(Frontier::new(record.number, record.base_height)));
-        if recovered.is_some_and(|record| record.kind != RecordKind::Recovery) {
+            .find(|record| contradicts_head(Frontier::new(record.number, record.base_height)));
+        if recovery_below_head.is_some_and(|record| record.kind != RecordKind::Recovery) {
             return Some(Contradiction::Abandoned);
         }
-        let last = self.ends.get(&epoch).filter(|end| end.is_last);
-        let is_fork = recovered.is_some()
-            || last.is_some_and(|end| head.height > end.certificate.height)
+
+        let is_above_end_of_epoch = self
+            .ends
+            .get(&epoch)
+            .is_some_and(|end| end.is_last && head.height > end.certificate.height);
+        let is_fork = recovery_below_head.is_some()
+            || is_above_end_of_epoch
             || self
                 .of(epoch)
-                .is_some_and(|known| contradicts(known.into()));
+                .is_some_and(|known| contradicts_head(known.into()));
+
+        // Only a valid certificate proves a fork. Verifying it is costly, so it comes last.
         (is_fork && chain.is_certified(head)).then_some(Contradiction::Fork)
     }
 }

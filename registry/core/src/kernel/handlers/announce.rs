@@ -1,9 +1,13 @@
-//! The last part of each turn: turns changes in the state of nodes into events.
+//! Turns changes in the state of nodes into events.
+//!
+//! This runs at the end of each *turn*, which is the handling of one input. It compares the state
+//! with what was last announced, so it also notices changes that come only from the passing of
+//! time.
 
 use std::collections::BTreeMap;
 
 use axolotl_common::{
-    Epoch, NodeId,
+    Epoch, NodeId, PublicKey,
     registry_api::{Coded, NodeState},
 };
 
@@ -11,7 +15,7 @@ use super::misconduct;
 use crate::{
     Now,
     kernel::{
-        nodes::liveness::Verdicts,
+        nodes::liveness::{LivenessVerdict, Verdicts},
         observe::{access, refusals},
         state::KernelState,
     },
@@ -23,18 +27,19 @@ use crate::{
     },
 };
 
-/// What was announced last.
+/// What was last announced, so that only changes lead to events and effects.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Announced {
     states: BTreeMap<NodeId, NodeState>,
+    /// Whether the runtime refused to start nodes.
     cannot_heal: bool,
-    /// Time of the next turn.
+    /// When the core asked to be woken for its next turn.
     wake_at: Option<Now>,
-    /// Nodes in each state.
+    /// The number of nodes in each state.
     counts: Option<BTreeMap<NodeState, usize>>,
 }
 
-/// Compares the state of each node with what was announced last.
+/// Compares the state with what was last announced, and emits events for the differences.
 pub(crate) struct Announcer<'a> {
     pub(crate) state: &'a mut KernelState,
     pub(crate) last: &'a mut Announced,
@@ -42,126 +47,166 @@ pub(crate) struct Announcer<'a> {
 }
 
 impl Announcer<'_> {
-    /// Emits the events, and returns the verdicts on which they rest.
+    /// Emits the events, and returns the liveness verdicts on which they are based.
     pub(crate) fn announce(&mut self) -> Verdicts {
-        let now = self.out.at.now;
-        let verdicts = self.state.verdicts(now);
-        self.last
-            .states
-            .retain(|label, _| verdicts.contains_key(label));
-        let mut counts = BTreeMap::<NodeState, usize>::new();
-        for (label, verdict) in &verdicts {
-            *counts.entry(verdict.state).or_default() += 1;
-            let is_healthy = verdict.state == NodeState::Healthy;
-            if let Some(node) = self.state.nodes.all().get(label) {
-                self.state.fleet.note_health(&node.record, is_healthy, now);
-            }
-            let before = self.last.states.insert(label.clone(), verdict.state);
-            if before == Some(verdict.state) {
-                continue;
-            }
-            let node = label.clone();
-            match (verdict.state, verdict.reason.clone()) {
-                (NodeState::Healthy, _) => self.out.event(&ClusterEvent::Healthy { node }),
-                (NodeState::Failed, Some(why)) if before.is_some() => {
-                    self.out.event(&ClusterEvent::Failed { node, why });
-                }
-                (NodeState::Unreachable, Some(why)) if before.is_some() => {
-                    self.out.event(&ClusterEvent::Unreachable { node, why });
-                }
-                (state, Some(why)) => {
-                    tracing::info!(%node, ?state, reason = why.code(), minor = true, "{node}: {why}");
-                }
-                (state, None) => {
-                    tracing::info!(%node, ?state, minor = true, "{node} is sending heartbeats");
-                }
-            }
-        }
-        if self.last.counts.as_ref() != Some(&counts) {
-            self.out.push(Effect::States(counts.clone()));
-            self.last.counts = Some(counts);
-        }
-        self.silences(&verdicts);
-        self.refusal();
-        self.leader();
-        self.epoch();
+        let verdicts = self.state.verdicts(self.out.at.now);
+
+        self.announce_node_states(&verdicts);
+        self.announce_missing_votes(&verdicts);
+        self.announce_runtime_refusal();
+        self.announce_leader();
+        self.note_new_epoch();
         verdicts
     }
 
-    /// Asks to be woken when the first verdict changes by itself.
+    /// Asks to be woken at the earliest time at which a verdict can change without a new report.
     pub(crate) fn schedule(&mut self, verdicts: &Verdicts) {
-        let wake_at = verdicts.values().filter_map(|v| v.deadline).min();
+        let wake_at = verdicts
+            .values()
+            .filter_map(|verdict| verdict.deadline)
+            .min();
         if self.last.wake_at != wake_at {
             self.last.wake_at = wake_at;
             self.out.push(Effect::WakeAt(wake_at));
         }
     }
 
-    /// Reports members whose votes ceased to arrive, or arrive again.
-    fn silences(&mut self, verdicts: &Verdicts) {
+    /// Reports each node whose state has changed, and the number of nodes in each state.
+    fn announce_node_states(&mut self, verdicts: &Verdicts) {
+        let now = self.out.at.now;
+        self.last
+            .states
+            .retain(|label, _| verdicts.contains_key(label));
+
+        let mut nodes_per_state = BTreeMap::<NodeState, usize>::new();
+        for (label, verdict) in verdicts {
+            *nodes_per_state.entry(verdict.state).or_default() += 1;
+
+            // The fleet resets a node's crash back-off once the node has been healthy for a while.
+            if let Some(node) = self.state.nodes.all().get(label) {
+                let is_healthy = verdict.state == NodeState::Healthy;
+                self.state.fleet.note_health(&node.record, is_healthy, now);
+            }
+
+            let previous_state = self.last.states.insert(label.clone(), verdict.state);
+            if previous_state != Some(verdict.state) {
+                self.announce_state_change(label.clone(), verdict, previous_state);
+            }
+        }
+
+        if self.last.counts.as_ref() != Some(&nodes_per_state) {
+            self.out.push(Effect::States(nodes_per_state.clone()));
+            self.last.counts = Some(nodes_per_state);
+        }
+    }
+
+    /// Emits an event if a node has become healthy, or has changed from another state to failed or
+    /// unreachable. Only logs all other changes.
+    fn announce_state_change(
+        &mut self,
+        node: NodeId,
+        verdict: &LivenessVerdict,
+        previous_state: Option<NodeState>,
+    ) {
+        match (verdict.state, verdict.reason.clone()) {
+            (NodeState::Healthy, _) => self.out.event(&ClusterEvent::Healthy { node }),
+            (NodeState::Failed, Some(why)) if previous_state.is_some() => {
+                self.out.event(&ClusterEvent::Failed { node, why });
+            }
+            (NodeState::Unreachable, Some(why)) if previous_state.is_some() => {
+                self.out.event(&ClusterEvent::Unreachable { node, why });
+            }
+            (state, Some(why)) => {
+                tracing::info!(%node, ?state, reason = why.code(), minor = true, "{node}: {why}");
+            }
+            (state, None) => {
+                tracing::info!(%node, ?state, minor = true, "{node} is sending heartbeats");
+            }
+        }
+    }
+
+    /// Reports the validators whose votes have stopped arriving, or are arriving again.
+    fn announce_missing_votes(&mut self, verdicts: &Verdicts) {
         let now = self.out.at.now;
         for change in misconduct::review_votes(self.state, now, verdicts) {
             let node = change.label;
-            self.out.event(&match &change.silence {
+            let event = match &change.silence {
                 Some(silence) => ClusterEvent::NotVoting {
                     node,
                     symptom: silence.symptom(now),
                 },
                 None => ClusterEvent::VotesAgain { node },
-            });
+            };
+            self.out.event(&event);
         }
     }
 
-    /// Records the head at which an epoch came into force: it has finalised a block when the head is higher.
-    fn epoch(&mut self) {
+    /// Handles an epoch that has just come into force.
+    fn note_new_epoch(&mut self) {
         let chain = self.state.membership.chain();
         let epoch = chain.map_or(Epoch(0), |chain| chain.validators.epoch());
-        if self.state.membership.entered().0 != epoch {
-            let head = self.state.head(self.out.at.now);
-            self.state.membership.set_entered(epoch, head);
-            self.remove_expelled();
+        let (previous_epoch, _) = self.state.membership.entered();
+        if epoch == previous_epoch {
+            return;
         }
+
+        // Remember the current head: a higher one will show that the epoch has finalised a block.
+        let head = self.state.head(self.out.at.now);
+        self.state.membership.set_entered(epoch, head);
+        self.remove_expelled();
     }
 
-    /// Revokes and removes the nodes that the owners have expelled: their endorsements, which tie them to an owner, are not kept.
+    /// Marks the nodes that the owners have expelled as revoked and removed.
+    ///
+    /// The mark must be in the node's own record. Only its endorsement ties a node to an owner, and
+    /// the endorsements of former owners are not kept.
     fn remove_expelled(&mut self) {
         let records = self.state.nodes.all().values().map(|node| &node.record);
         let expelled: Vec<NodeRecord> = records
             .filter(|record| access::is_expelled(self.state, &record.public_key))
             .cloned()
             .collect();
-        for before in expelled {
+
+        for old_record in expelled {
             let record = NodeRecord {
                 standing: Standing::Revoked,
                 leaving: Some(Leaving::Delete),
-                ..before.clone()
+                ..old_record.clone()
             };
-            if record != before {
+            if record != old_record {
                 self.state.nodes.put(record, self.out);
-                self.out
-                    .event(&ClusterEvent::Revoked { node: before.label });
+                self.out.event(&ClusterEvent::Revoked {
+                    node: old_record.label,
+                });
                 self.out.push(Effect::NotifyStreams);
             }
         }
     }
 
-    fn refusal(&mut self) {
+    /// Reports that the runtime has become unable to start nodes, or is able to again.
+    fn announce_runtime_refusal(&mut self) {
         let fault = refusals::shown(self.state);
-        if std::mem::replace(&mut self.last.cannot_heal, fault.is_some()) != fault.is_some() {
-            self.out
-                .event(
-                    &fault.map_or(ClusterEvent::CanHeal, |fault| ClusterEvent::CannotHeal {
-                        fault: fault.clone(),
-                    }),
-                );
+        if self.last.cannot_heal == fault.is_some() {
+            return;
         }
+        self.last.cannot_heal = fault.is_some();
+
+        let event = match fault {
+            Some(fault) => ClusterEvent::CannotHeal {
+                fault: fault.clone(),
+            },
+            None => ClusterEvent::CanHeal,
+        };
+        self.out.event(&event);
     }
 
-    fn leader(&mut self) {
+    /// Records and reports a change of the consensus leader.
+    fn announce_leader(&mut self) {
         let leader = find_leader(self.state, self.out.at.now);
         if leader.as_ref() == self.state.conduct.leader() {
             return;
         }
+
         self.state.conduct.set_leader(leader.clone());
         if let Some(node) = leader {
             self.out.event(&ClusterEvent::Leads { node });
@@ -169,29 +214,28 @@ impl Announcer<'_> {
     }
 }
 
-/// Returns the leader: the validator that built the highest block that a living node reports; before the
-/// first block, the first validator of the genesis.
+/// Returns the leader: the validator that built the highest block in any recent heartbeat.
 pub(crate) fn find_leader(state: &KernelState, now: Now) -> Option<NodeId> {
     let chain = state.membership.chain()?;
-    let in_time = |at: &Now| now.saturating_sub(*at) < state.rules.timings.unhealthy_after;
-    let newest = state
+    let label_of = |key: &PublicKey| state.nodes.labels().get(key).cloned();
+
+    let highest_report = state
         .nodes
         .all()
         .values()
         .filter_map(|node| node.live.beat.as_ref())
-        .filter(|(at, beat)| in_time(at) && beat.leader.is_some())
-        .max_by_key(|(at, beat)| (beat.height, *at));
-    match newest {
-        Some((_, beat)) if beat.height > chain.document.origin().height() => {
-            state.nodes.labels().get(beat.leader.as_ref()?).cloned()
-        }
-        _ => {
-            let first = chain.validators.members().first()?;
-            state
-                .conduct
-                .leader()
-                .cloned()
-                .or_else(|| state.nodes.labels().get(&first.public_key).cloned())
-        }
+        .filter(|(received_at, _)| state.is_recent_report(*received_at, now))
+        .filter(|(_, heartbeat)| heartbeat.leader.is_some())
+        .max_by_key(|(received_at, heartbeat)| (heartbeat.height, *received_at));
+    if let Some((_, heartbeat)) = highest_report
+        && heartbeat.height > chain.document.origin().height()
+    {
+        return label_of(heartbeat.leader.as_ref()?);
     }
+
+    // No node reports a block. Keep the last known leader, or else take the first validator, which
+    // proposes the first block after the genesis.
+    let first_validator = chain.validators.members().first()?;
+    let last_known_leader = state.conduct.leader().cloned();
+    last_known_leader.or_else(|| label_of(&first_validator.public_key))
 }

@@ -1,4 +1,5 @@
-//! Endorsements and revocations that owners submit. The signature is the only credential.
+//! Handles the endorsements and revocations that owners submit. These requests need no token: the
+//! owner's signature is the only credential.
 
 use axolotl_common::{
     PublicKey,
@@ -18,107 +19,152 @@ use crate::{
     },
 };
 
-/// Stores an owner's decision. Repeating one changes nothing.
+/// Stores an owner's endorsement or revocation. Submitting the same one again changes nothing.
 pub(crate) fn submit(
     state: &mut KernelState,
     request: EndorsementRequest,
     out: &mut Output,
 ) -> Result<Notice, CallRefusal> {
     let chain = state.membership.chain().ok_or(CallRefusal::StillForming)?;
-    let mut next = state.endorsements.clone();
-    let decided = match request {
-        EndorsementRequest::Endorse(endorsement) => endorse(state, chain, &mut next, endorsement)?,
-        EndorsementRequest::Revoke(revocation) => revoke(chain, &mut next, revocation)?,
+
+    // Work on a copy, so that a refusal leaves the state unchanged.
+    let mut updated = state.endorsements.clone();
+    let event = match request {
+        EndorsementRequest::Endorse(endorsement) => {
+            endorse(state, chain, &mut updated, endorsement)?
+        }
+        EndorsementRequest::Revoke(revocation) => revoke(chain, &mut updated, revocation)?,
     };
-    if next != state.endorsements {
-        forget_obsolete(chain, &mut next);
+
+    if updated != state.endorsements {
+        forget_obsolete(chain, &mut updated);
+
+        // Every change costs a write, so it counts against the rate limit of unregistered keys.
         state.nodes.count_unknown(out.at.now, false)?;
-        out.persist(Write::Endorsements(next.clone()));
-        state.endorsements = next;
-        out.event(&decided);
+
+        out.persist(Write::Endorsements(updated.clone()));
+        state.endorsements = updated;
+        out.event(&event);
         out.push(Effect::NotifyStreams);
         out.push(Effect::Replan);
     }
-    Ok((&decided).into())
+    Ok((&event).into())
 }
 
-/// Returns the owner with this key, in force or proposed.
-fn signer<'a>(
+/// Returns the owner with this key, and the ownership, in force or proposed, that lists the owner.
+fn find_owner<'a>(
     chain: &'a TrackedChain,
     key: &PublicKey,
 ) -> Result<(&'a Ownership, &'a Owner), OwnerRefusal> {
-    chain.ownerships().next().ok_or(OwnerRefusal::NoOwners)?;
-    let mut ownerships = chain.ownerships();
-    let found = ownerships.find_map(|ownership| Some((ownership, ownership.owner_with_key(key)?)));
-    found.ok_or(OwnerRefusal::UnknownKey)
+    if chain.ownerships().next().is_none() {
+        return Err(OwnerRefusal::NoOwners);
+    }
+
+    chain
+        .ownerships()
+        .find_map(|ownership| Some((ownership, ownership.owner_with_key(key)?)))
+        .ok_or(OwnerRefusal::UnknownKey)
 }
 
+/// Checks an endorsement, and adds it to `endorsements`.
 fn endorse(
     state: &KernelState,
     chain: &TrackedChain,
-    next: &mut Endorsements,
+    endorsements: &mut Endorsements,
     endorsement: Endorsement,
 ) -> Result<ClusterEvent, OwnerRefusal> {
-    let (ownership, owner) = signer(chain, &endorsement.owner)?;
+    let (ownership, owner) = find_owner(chain, &endorsement.owner)?;
     if !endorsement.verify(&chain.document.chain()) {
         return Err(OwnerRefusal::Signature);
     }
-    let key = endorsement.node;
-    if next.is_revoked(owner, &key) || chain.bars(&key) {
+    let node_key = endorsement.node;
+    if endorsements.is_revoked(owner, &node_key) || chain.bars(&node_key) {
         return Err(OwnerRefusal::Revoked);
     }
-    let seated = chain.validators.seat(&key).map(|seat| &seat.owner);
-    let earlier = next.endorsed.get(&key);
-    let earlier = earlier.and_then(|earlier| signer(chain, &earlier.owner).ok());
-    let holder = seated.or(earlier.map(|(_, earlier)| &earlier.name));
-    if let Some(other) = holder.filter(|holder| **holder != owner.name) {
+
+    // A node belongs to one owner only: that of its seat, or else the one that endorsed it earlier.
+    let seat_owner = chain.validators.seat(&node_key).map(|seat| &seat.owner);
+    let earlier_endorser = endorsements
+        .endorsed
+        .get(&node_key)
+        .and_then(|earlier| find_owner(chain, &earlier.owner).ok())
+        .map(|(_, endorser)| &endorser.name);
+    if let Some(current_owner) = seat_owner.or(earlier_endorser)
+        && *current_owner != owner.name
+    {
         return Err(OwnerRefusal::Taken {
-            owner: other.clone(),
+            owner: current_owner.clone(),
         });
     }
-    let most = 2 * ownership.seats_of(&owner.name) + EXTRA_ENDORSEMENTS;
-    let others = next.endorsed.values();
-    let others = others.filter(|other| other.owner == owner.key && other.node != key);
-    let others: Vec<PublicKey> = others.map(|other| other.node).collect();
-    if others.len() >= most {
-        // Only unused endorsements give way, or one owner could fill the table of nodes.
-        let is_absent = |key: &&PublicKey| state.nodes.by_key(key).is_none();
-        let owner = owner.name.clone();
-        let absent = others.iter().find(is_absent);
-        next.endorsed
-            .remove(absent.ok_or(OwnerRefusal::TooMany { owner, most })?);
+
+    let max_endorsements = 2 * ownership.seats_of(&owner.name) + EXTRA_ENDORSEMENTS;
+    let other_endorsed_keys: Vec<PublicKey> = endorsements
+        .endorsed
+        .values()
+        .filter(|other| other.owner == owner.key && other.node != node_key)
+        .map(|other| other.node)
+        .collect();
+    if other_endorsed_keys.len() >= max_endorsements {
+        // Evict only the endorsement of a node that has not registered. Otherwise one owner could
+        // keep admitting new nodes until the table of nodes is full.
+        let unregistered_key = other_endorsed_keys
+            .iter()
+            .find(|key| state.nodes.by_key(key).is_none());
+        let Some(unregistered_key) = unregistered_key else {
+            return Err(OwnerRefusal::TooMany {
+                owner: owner.name.clone(),
+                most: max_endorsements,
+            });
+        };
+        endorsements.endorsed.remove(unregistered_key);
     }
-    next.endorsed.insert(key, endorsement);
-    let owner = owner.name.clone();
-    Ok(ClusterEvent::Endorsed { owner, key })
+
+    endorsements.endorsed.insert(node_key, endorsement);
+    Ok(ClusterEvent::Endorsed {
+        owner: owner.name.clone(),
+        key: node_key,
+    })
 }
 
+/// Checks a revocation, adds it to `endorsements`, and drops the endorsement that it revokes.
 fn revoke(
     chain: &TrackedChain,
-    next: &mut Endorsements,
+    endorsements: &mut Endorsements,
     revocation: Revocation,
 ) -> Result<ClusterEvent, OwnerRefusal> {
-    let (_, owner) = signer(chain, &revocation.owner)?;
+    let (_, owner) = find_owner(chain, &revocation.owner)?;
     if !revocation.verify(&chain.document.chain()) {
         return Err(OwnerRefusal::Signature);
     }
-    let (key, name) = (revocation.node, owner.name.clone());
-    if !next.is_revoked(owner, &key) {
-        if owner.revoked.len() + next.unrecorded(owner).count() >= MAX_REVOKED {
-            return Err(OwnerFault::TooManyRevoked { owner: name }.into());
+
+    let node_key = revocation.node;
+    if !endorsements.is_revoked(owner, &node_key) {
+        let revocation_count = owner.revoked.len() + endorsements.unrecorded(owner).count();
+        if revocation_count >= MAX_REVOKED {
+            let owner = owner.name.clone();
+            return Err(OwnerFault::TooManyRevoked { owner }.into());
         }
-        next.revoked.push(revocation);
-        next.endorsed
-            .retain(|node, endorsement| (*node, endorsement.owner) != (key, owner.key));
+
+        endorsements.revoked.push(revocation);
+        endorsements
+            .endorsed
+            .retain(|node, endorsement| *node != node_key || endorsement.owner != owner.key);
     }
-    Ok(ClusterEvent::EndorsementRevoked { owner: name, key })
+
+    Ok(ClusterEvent::EndorsementRevoked {
+        owner: owner.name.clone(),
+        key: node_key,
+    })
 }
 
-/// Drops what former owner keys have signed, and the revocations that are in force.
-fn forget_obsolete(chain: &TrackedChain, next: &mut Endorsements) {
-    next.endorsed
-        .retain(|_, endorsement| signer(chain, &endorsement.owner).is_ok());
-    next.revoked.retain(|revoked| {
-        signer(chain, &revoked.owner).is_ok_and(|(_, owner)| !owner.has_revoked(&revoked.node))
+/// Drops everything that former owner keys have signed, and the revocations that an epoch record
+/// already contains.
+fn forget_obsolete(chain: &TrackedChain, endorsements: &mut Endorsements) {
+    endorsements
+        .endorsed
+        .retain(|_, endorsement| find_owner(chain, &endorsement.owner).is_ok());
+    endorsements.revoked.retain(|revocation| {
+        find_owner(chain, &revocation.owner)
+            .is_ok_and(|(_, owner)| !owner.has_revoked(&revocation.node))
     });
 }

@@ -1,4 +1,4 @@
-//! Feeds the heartbeats to [`crate::kernel::progress`].
+//! Summarises the heartbeats for the halt detection in [`crate::kernel::progress`].
 
 use std::time::Duration;
 
@@ -7,48 +7,65 @@ use crate::{
     types::effect::Output,
 };
 
-/// Notes whether blocks have stopped or resumed.
+/// Checks whether the chain has halted or resumed, and logs an event if so.
 pub(crate) fn review(state: &mut KernelState, out: &mut Output) {
     let Some(chain) = state.membership.chain() else {
         return;
     };
-    let (now, timings, set) = (out.at.now, state.rules.timings, &chain.validators);
-    let reported = state.head(now);
-    let head = state
-        .certified()
-        .map_or(reported, |certificate| reported.max(certificate.height));
-    let validators = set
+    let now = out.at.now;
+    let timings = state.rules.timings;
+    let validators = &chain.validators;
+
+    let reported_head = state.head(now);
+    let head = match state.certified() {
+        Some(certificate) => reported_head.max(certificate.height),
+        None => reported_head,
+    };
+
+    let started_validators = validators
         .members()
         .iter()
-        .filter_map(|member| state.nodes.by_key(&member.public_key));
-    let started = validators.filter(|node| node.live.beat.is_some() || node.live.called_before);
-    let beats = state
+        .filter_map(|member| state.nodes.by_key(&member.public_key))
+        .filter(|node| node.live.beat.is_some() || node.live.called_before)
+        .count();
+
+    // A heartbeat gives the age of the last commit when it was sent, so add the heartbeat's age.
+    let last_commit_age = state
         .nodes
         .all()
         .values()
-        .filter_map(|node| node.live.beat.as_ref());
-    let ages = beats
-        .filter(|(_, beat)| beat.height >= head)
-        .filter_map(|(at, beat)| {
-            Some(now.saturating_sub(*at) + Duration::from_millis(beat.last_commit_age_ms?))
-        });
-    let idle_ms = state
+        .filter_map(|node| node.live.beat.as_ref())
+        .filter(|(_, heartbeat)| heartbeat.height >= head)
+        .filter_map(|(received_at, heartbeat)| {
+            let age_when_sent = Duration::from_millis(heartbeat.last_commit_age_ms?);
+            Some(now.saturating_sub(*received_at) + age_when_sent)
+        })
+        .min();
+
+    // The registry learns of blocks only from heartbeats. Its threshold must therefore allow for a
+    // late heartbeat on top of the interval between empty blocks.
+    let empty_block_interval_ms = state
         .params(chain)
         .as_of(head.next())
         .in_force
         .empty_block_interval_ms;
-    let limit = chain.document.axolotl().timing.halt_threshold(idle_ms);
+    let chain_threshold = chain
+        .document
+        .axolotl()
+        .timing
+        .halt_threshold(empty_block_interval_ms);
+    let min_threshold = Duration::from_millis(empty_block_interval_ms) + timings.unhealthy_after;
+
     let origin = chain.document.origin();
-    let seen = HeadReports {
+    let reports = HeadReports {
         origin,
-        epoch: set.epoch(),
+        epoch: validators.epoch(),
         head,
-        is_heard: reported > origin.height(),
-        has_quorum_started: started.count() >= set.quorum(),
-        decided: ages.min(),
+        is_heard: reported_head > origin.height(),
+        has_quorum_started: started_validators >= validators.quorum(),
+        decided: last_commit_age,
         interval: timings.heartbeat_interval,
-        // Blocks are known from heartbeats only.
-        limit: limit.max(Duration::from_millis(idle_ms) + timings.unhealthy_after),
+        limit: chain_threshold.max(min_threshold),
     };
-    state.progress.review(&seen, out);
+    state.progress.review(&reports, out);
 }

@@ -1,5 +1,7 @@
-//! Recovery of lost quorums: performs the steps of the recovery's state machine, each durable before the
-//! next.
+//! Drives the recovery of a lost quorum.
+//!
+//! The state machine in [`crate::kernel::recovery`] decides each step. This handler performs the
+//! steps, making each durable before the next, and passes on what nodes and operators report.
 
 use std::fmt;
 
@@ -20,7 +22,6 @@ use crate::{
     kernel::{
         membership::Source,
         observe::{fences, snapshot},
-        planner::observed::Seat,
         recovery::{ClusterView, Recovery, RecoveryStep, RecoveryWrite},
         settings::CoreSettings,
         state::KernelState,
@@ -36,13 +37,14 @@ use crate::{
     },
 };
 
-/// Most writes of one turn; more than any recovery makes in a row.
-const STEPS_PER_TURN: usize = 300;
+/// Limit on the steps in one turn. No recovery makes this many writes in a row.
+const MAX_STEPS_PER_TURN: usize = 300;
 
-/// Progress of a recovery, without the parts that change at every observation.
+/// The parts of a recovery's status whose change is worth a line in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Progress {
     phase: RecoveryPhase,
+    /// The code of the status summary.
     reason: String,
     ballot: Option<String>,
     survivors: usize,
@@ -52,9 +54,9 @@ pub(crate) struct Progress {
 pub(crate) struct Healing<'a> {
     pub(crate) state: &'a mut KernelState,
     pub(crate) recovery: &'a mut Recovery,
-    /// Progress that was logged last.
+    /// The progress that was last logged.
     pub(crate) logged: &'a mut Option<Progress>,
-    /// Whether the runtime answers; if not, what it last reported proves nothing.
+    /// Whether the runtime responds. If not, the exits that it last reported prove nothing.
     pub(crate) runtime_answers: bool,
     pub(crate) settings: &'a CoreSettings,
     pub(crate) out: &'a mut Output,
@@ -69,94 +71,127 @@ impl Healing<'_> {
         }
     }
 
-    /// Passes the recovery its view of the cluster. Returns `None` before the genesis.
-    fn with_seen<R>(
+    /// Calls `action` with the recovery and the current view of the cluster. Returns `None` before
+    /// the genesis.
+    fn with_cluster_view<R>(
         &mut self,
-        look: impl FnOnce(&mut Recovery, &ClusterView<'_>) -> R,
+        action: impl FnOnce(&mut Recovery, &ClusterView<'_>) -> R,
     ) -> Option<R> {
         let now = self.out.at.now;
-        let fence = fences::outdated(self.state, now);
-        let fence = fence.or_else(|| self.state.lapsed(now));
-        let mut seen = snapshot::seen(self.state, now, fence)?;
-        seen.exits_proven &= self.runtime_answers;
-        Some(look(self.recovery, &seen))
+        let fence = fences::outdated(self.state, now).or_else(|| self.state.lapsed(now));
+        let mut view = snapshot::seen(self.state, now, fence)?;
+        view.exits_proven &= self.runtime_answers;
+        Some(action(self.recovery, &view))
     }
 
-    /// Takes steps until nothing is left to be written now.
+    /// Advances the recovery until it has nothing more to write, and publishes its status.
     pub(crate) fn recover(&mut self) {
         let now = self.out.at.now;
-        for _ in 0..STEPS_PER_TURN {
-            match self.with_seen(|recovery, seen| recovery.step(seen, now)) {
-                Some(RecoveryStep::Write { change, milestone }) => self.perform(change, milestone),
-                Some(RecoveryStep::Send(orders)) => {
-                    self.give(orders);
+        for _ in 0..MAX_STEPS_PER_TURN {
+            match self.with_cluster_view(|recovery, view| recovery.step(view, now)) {
+                Some(RecoveryStep::Write { change, milestone }) => {
+                    self.perform_write(change, milestone);
+                }
+                Some(RecoveryStep::Send(directives)) => {
+                    self.queue_directives(directives);
                     break;
                 }
                 Some(RecoveryStep::Rest) | None => break,
             }
         }
-        let locked = match self.recovery.is_open() {
-            true => self.with_seen(|recovery, seen| recovery.locked_members(seen)),
-            false => None,
+
+        self.publish_to_planner();
+        self.log_progress();
+    }
+
+    /// Copies what the planner must know about the recovery into the kernel's state, and asks for a
+    /// new plan if that is affected.
+    fn publish_to_planner(&mut self) {
+        let is_open = self.recovery.is_open();
+        let locked_members = if is_open {
+            self.with_cluster_view(|recovery, view| recovery.locked_members(view))
+        } else {
+            None
         };
-        let shown = self.recovery.shown();
-        let is_recorded = shown.is_some_and(|shown| shown.phase == RecoveryPhase::Recorded);
-        let is_open = self.recovery.is_open() || is_recorded;
-        let recovering = match shown.filter(|_| is_open) {
-            Some(shown) => Some(Recovering {
-                phase: shown.phase,
-                summary: shown.summary.clone(),
-                locked: locked.unwrap_or_default(),
-            }),
-            // Not every step of an open recovery shows something.
-            None if self.recovery.is_open() => self.state.recovering.clone(),
-            None => None,
+
+        // For the planner, a recovery is still in progress in the phase after its record is signed.
+        let recovering = match self.recovery.shown() {
+            Some(status) if is_open || status.phase == RecoveryPhase::Recorded => {
+                Some(Recovering {
+                    phase: status.phase,
+                    summary: status.summary.clone(),
+                    locked: locked_members.unwrap_or_default(),
+                })
+            }
+            // Not every step of an open recovery sets a status, so keep the previous one.
+            None if is_open => self.state.recovering.clone(),
+            _ => None,
         };
-        let before = self.state.recovering.as_ref();
-        if recovering.as_ref().map(|new| &new.locked) != before.map(|old| &old.locked) {
+
+        let new_locked = recovering.as_ref().map(|new| &new.locked);
+        let old_locked = self.state.recovering.as_ref().map(|old| &old.locked);
+        if new_locked != old_locked {
             self.out.push(Effect::Replan);
         }
         self.state.recovering = recovering;
+
         let provenance = self.recovery.memory().ledger.provenance;
-        if std::mem::replace(&mut self.state.provenance, provenance) != provenance {
+        if self.state.provenance != provenance {
+            self.state.provenance = provenance;
             self.out.push(Effect::Replan);
         }
-        let progress = shown.map(|shown| Progress {
-            phase: shown.phase,
-            reason: shown.summary.code.clone(),
-            ballot: shown.ballot.clone(),
-            survivors: shown.survivors,
-        });
-        if let Some(shown) = shown.filter(|_| progress != *self.logged) {
-            let (phase, reason, summary) =
-                (shown.phase.as_str(), &shown.summary.code, &shown.summary);
-            // The other phases have milestones, which are events.
-            let is_step = matches!(shown.phase, RecoveryPhase::Probing | RecoveryPhase::Waiting)
-                && reason != AWAITING_HEARTBEATS
-                && self
-                    .logged
-                    .as_ref()
-                    .is_none_or(|last| last.phase != shown.phase || last.reason != *reason);
-            if is_step {
-                tracing::info!(phase, reason, "recovery: {summary}");
-            } else {
-                tracing::info!(phase, reason, minor = true, "recovery: {summary}");
-            }
-        }
-        *self.logged = progress;
     }
 
-    /// Makes a change durable, applies it, and reports it.
-    fn perform(&mut self, change: RecoveryWrite, milestone: Milestone) {
+    /// Logs the recovery's status, if it has changed since it was last logged.
+    fn log_progress(&mut self) {
+        let Some(status) = self.recovery.shown() else {
+            *self.logged = None;
+            return;
+        };
+        let progress = Progress {
+            phase: status.phase,
+            reason: status.summary.code.clone(),
+            ballot: status.ballot.clone(),
+            survivors: status.survivors,
+        };
+        if self.logged.as_ref() == Some(&progress) {
+            return;
+        }
+
+        let phase = status.phase.as_str();
+        let reason = &status.summary.code;
+        let summary = &status.summary;
+
+        // All phases but these two are reported by milestone events, so their log lines are minor.
+        let has_no_milestone = matches!(
+            status.phase,
+            RecoveryPhase::Probing | RecoveryPhase::Waiting
+        );
+        let has_new_phase_or_reason = self
+            .logged
+            .as_ref()
+            .is_none_or(|logged| logged.phase != status.phase || logged.reason != *reason);
+        if has_no_milestone && has_new_phase_or_reason && reason != AWAITING_HEARTBEATS {
+            tracing::info!(phase, reason, "recovery: {summary}");
+        } else {
+            tracing::info!(phase, reason, minor = true, "recovery: {summary}");
+        }
+
+        *self.logged = Some(progress);
+    }
+
+    /// Persists a change, applies it to the recovery, and reports it as an event.
+    fn perform_write(&mut self, change: RecoveryWrite, milestone: Milestone) {
         let membership = &mut self.state.membership;
         let Some(chain) = membership.chain() else {
             return;
         };
+
         match &change {
             RecoveryWrite::Ledger(ledger) => self.out.persist(Write::Ledger(ledger.clone())),
             RecoveryWrite::Statement(signed) => self.out.persist(Write::Statement(signed.clone())),
             RecoveryWrite::Adopt(signed) => {
-                membership.add((**signed).clone(), Source::Reported, self.out)
+                membership.add((**signed).clone(), Source::Reported, self.out);
             }
             RecoveryWrite::Carried(signed) => {
                 membership.add((**signed).clone(), Source::AdoptedBlock, self.out);
@@ -166,50 +201,53 @@ impl Healing<'_> {
                 draft,
                 acknowledgements,
             } => {
+                let signed_draft = self
+                    .settings
+                    .sign(&chain.message_of(draft), (**draft).clone());
                 let signed = SignedRecord {
                     acknowledgements: acknowledgements.clone(),
                     approvals: self.recovery.memory().ledger.approvals.clone(),
-                    ..self
-                        .settings
-                        .sign(&chain.message_of(draft), (**draft).clone())
+                    ..signed_draft
                 };
                 membership.add(signed, Source::Recovery(*ballot), self.out);
             }
             RecoveryWrite::Propose { members } => {
-                let why = SeatChange::Renumbered;
-                self.records().propose(members.clone(), why);
+                self.records()
+                    .propose(members.clone(), SeatChange::Renumbered);
             }
         }
+
         self.recovery.apply(&change);
         self.out.push(Effect::NotifyStreams);
         self.out.event(&ClusterEvent::Recovery(milestone));
     }
 
-    fn give(&mut self, orders: Vec<(PublicKey, Directive)>) {
-        for (key, order) in orders {
-            let label = self.state.nodes.by_key(&key);
-            if let Some(label) = label.map(|node| node.record.label.clone()) {
-                self.state.nodes.order(&label, order);
+    /// Queues each directive for the node with its key, if that node is registered.
+    fn queue_directives(&mut self, directives: Vec<(PublicKey, Directive)>) {
+        for (key, directive) in directives {
+            if let Some(node) = self.state.nodes.by_key(&key) {
+                let label = node.record.label.clone();
+                self.state.nodes.order(&label, directive);
             }
         }
         self.out.push(Effect::NotifyStreams);
     }
 
-    /// Handles a node's answer about a recovery.
+    /// Handles a node's answer to a directive about a recovery.
     pub(crate) fn hear(
         &mut self,
         label: &NodeId,
         key: PublicKey,
-        answer: RecoveryAnswer,
+        mut answer: RecoveryAnswer,
         refusal: Option<Notice>,
     ) {
-        let mut answer = answer;
         if let Some(successor) = answer.successor.take() {
             self.records().succeeded(key, *successor);
         }
         let Some(chain) = self.state.membership.chain() else {
             return;
         };
+
         let epochs = chain.epochs();
         let now = self.out.at.now;
         for fault in self.recovery.take(&epochs, key, answer, refusal, now) {
@@ -218,51 +256,57 @@ impl Healing<'_> {
         self.out.push(Effect::Recover);
     }
 
-    /// Handles an operator's decision. `fresh` names a new start, should one be needed.
+    /// Handles `POST /recover`: an operator's decision to accept data loss, or to take over from a
+    /// lost registry. `new_start_id` is used if the decision needs a new registry start.
     pub(crate) fn grant(
         &mut self,
         request: &RecoverRequest,
-        fresh: StartId,
+        new_start_id: StartId,
     ) -> Result<Notice, CallError> {
         let generation = self.state.generation;
-        let granted = self
-            .with_seen(|recovery, seen| {
-                let granted = recovery.grant(seen, request, fresh)?;
+        let decision = self
+            .with_cluster_view(|recovery, view| {
+                let decision = recovery.grant(view, request, new_start_id)?;
                 if request.take_over {
-                    recovery.check_appointed(seen, generation)?;
+                    recovery.check_appointed(view, generation)?;
                 }
-                Ok(granted)
+                Ok(decision)
             })
             .unwrap_or(Err(RecoveryRefusal::NoChain))
             .map_err(CallRefusal::Recovery)?;
-        if granted.starts.is_empty() {
-            self.out.persist(Write::Ledger(granted.ledger.clone()));
-        } else {
-            let own = granted.starts.last().copied();
-            let at_ms = self.out.at.wall_ms;
-            let record = |start: &RegistryStart| StartRecord {
+
+        // If the decision adds starts, the last of them is this process's new start. The others
+        // belong to the registries that it takes over from, and are stored without a time.
+        if let Some(own_start) = decision.starts.last() {
+            let wall_ms = self.out.at.wall_ms;
+            let start_record = |start: &RegistryStart| StartRecord {
                 counter: start.counter,
                 id: start.id,
-                at_ms: if Some(*start) == own { at_ms } else { 0 },
+                at_ms: if start == own_start { wall_ms } else { 0 },
             };
             self.out.persist(Write::TakeOver {
-                starts: granted.starts.iter().map(record).collect(),
-                ledger: granted.ledger.clone(),
+                starts: decision.starts.iter().map(start_record).collect(),
+                ledger: decision.ledger.clone(),
             });
-            let mut starts = self.recovery.memory().starts.clone();
-            starts.extend(&granted.starts);
-            starts.sort_unstable();
-            self.recovery.take_over_as(starts);
+
+            let mut all_starts = self.recovery.memory().starts.clone();
+            all_starts.extend(&decision.starts);
+            all_starts.sort_unstable();
+            self.recovery.take_over_as(all_starts);
+        } else {
+            self.out.persist(Write::Ledger(decision.ledger.clone()));
         }
-        self.recovery.apply(&RecoveryWrite::Ledger(granted.ledger));
+        self.recovery.apply(&RecoveryWrite::Ledger(decision.ledger));
+
         self.out.push(Effect::NotifyStreams);
-        let granted = ClusterEvent::Recovery(granted.milestone);
-        self.out.event(&granted);
+        let event = ClusterEvent::Recovery(decision.milestone);
+        self.out.event(&event);
         self.out.push(Effect::Recover);
-        Ok((&granted).into())
+        Ok((&event).into())
     }
 
-    /// Handles a report that a height is not decided. Returns the reaction to it.
+    /// Handles `POST /consensus-failure`, a report that a height is not being decided. Returns what
+    /// the registry does about it. `signed` is `None` if an operator sent the report.
     pub(crate) fn failure(
         &mut self,
         signed: Option<Signed>,
@@ -270,27 +314,29 @@ impl Healing<'_> {
     ) -> Result<Notice, CallError> {
         let now = self.out.at.now;
         let invalid = |field, fault| CallRefusal::Invalid { field, fault };
+
         if let Some(signed) = signed {
             self.state.nodes.count(now, &signed.key, signed.counter)?;
-            let label = report.node_id.as_ref();
-            let label = label.ok_or_else(|| invalid("node_id", RequestFieldFault::Missing))?;
+            let Some(label) = &report.node_id else {
+                return Err(invalid("node_id", RequestFieldFault::Missing).into());
+            };
             let node = self.state.nodes.speaks_for(&signed.key, label)?;
             if !self.state.is_trusted(&node.record) {
                 return Ok((&ReportAnswer::Ignored).into());
             }
         }
+
         if report.reason.len() > MAX_TEXT_LEN {
-            return Err(invalid("reason", RequestFieldFault::TooLong { max: MAX_TEXT_LEN }).into());
+            let fault = RequestFieldFault::TooLong { max: MAX_TEXT_LEN };
+            return Err(invalid("reason", fault).into());
         }
         if report.peers.len() > MAX_REPORTED_PEERS {
-            return Err(invalid(
-                "peers",
-                RequestFieldFault::TooMany {
-                    max: MAX_REPORTED_PEERS,
-                },
-            )
-            .into());
+            let fault = RequestFieldFault::TooMany {
+                max: MAX_REPORTED_PEERS,
+            };
+            return Err(invalid("peers", fault).into());
         }
+
         self.out.event(&ClusterEvent::NoBlocks {
             node: report.node_id.clone(),
             height: report.height,
@@ -301,46 +347,48 @@ impl Healing<'_> {
             reason: report.reason.clone(),
         });
         self.out.push(Effect::Replan);
+
         let Some(chain) = self.state.membership.chain() else {
             return Ok((&ReportAnswer::NoChain).into());
         };
-        let (n, quorum) = (chain.validators.len(), chain.validators.quorum());
         let observed = snapshot::observe(self.state, now, None);
-        // Every node is asked at once: the last reports may be seconds old.
+        let silent_seats = observed.seats.iter().filter(|seat| !seat.condition.votes());
+        let answer = ReportAnswer::Probing {
+            voting: observed.voting(),
+            validators: chain.validators.len(),
+            quorum: chain.validators.quorum(),
+            missing: silent_seats
+                .map(|seat| seat.member.node_id.clone())
+                .collect(),
+        };
+
+        // Ask every node for a heartbeat now, because the last ones may be several seconds old.
         self.recovery.report(report.height, now);
         if self.recovery.take_probe(now) {
             self.state.nodes.probe(self.out);
         }
-        let down = |seat: &&Seat| !seat.condition.votes();
-        let missing = observed.seats.iter().filter(down);
-        let answer = ReportAnswer::Probing {
-            voting: observed.voting(),
-            validators: n,
-            quorum,
-            missing: missing.map(|seat| seat.member.node_id.clone()).collect(),
-        };
         Ok((&answer).into())
     }
 }
 
-/// Reaction to a report that no block comes.
+/// What the registry does about a report that a height is not being decided.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum ReportAnswer {
-    /// None: there is no chain yet.
+    /// Nothing, because there is no chain yet.
     NoChain,
-    /// None: the node has no seat, and may not get one.
+    /// Nothing, because the reporting node has no seat and may not get one.
     Ignored,
     /// Every node is asked for a heartbeat.
     Probing {
-        /// Validators that vote, as last heard.
+        /// The number of validators that vote, according to the last heartbeats.
         voting: usize,
-        /// Validators.
+        /// The number of all validators.
         validators: usize,
-        /// Size of a quorum.
+        /// The size of a quorum.
         quorum: usize,
-        /// Validators that do not vote.
+        /// The validators that do not vote.
         missing: Vec<NodeId>,
     },
 }
@@ -364,6 +412,7 @@ impl fmt::Display for ReportAnswer {
                 if missing.is_empty() {
                     return Ok(());
                 }
+
                 let names: Vec<&str> = missing.iter().map(NodeId::as_str).collect();
                 write!(
                     f,
@@ -375,8 +424,9 @@ impl fmt::Display for ReportAnswer {
     }
 }
 
-/// Returns what `/status` and `/membership` show of a lost quorum; `steps` are the newest ones, newest first.
+/// Returns what `/status` and `/membership` show about a lost quorum. `steps` are the recovery's
+/// latest events, newest first.
 pub(crate) fn shown(recovery: &Recovery, steps: Vec<Event>) -> Option<RecoveryStatus> {
-    let shown = recovery.shown()?.clone();
-    Some(RecoveryStatus { steps, ..shown })
+    let status = recovery.shown()?.clone();
+    Some(RecoveryStatus { steps, ..status })
 }

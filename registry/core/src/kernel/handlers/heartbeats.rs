@@ -1,4 +1,4 @@
-//! Heartbeats: nodes' reports about themselves and about one another.
+//! Validates and records heartbeats, in which nodes report on themselves and on their peers.
 
 use axolotl_common::{PublicKey, membership::MAX_MEMBERS, registry_api::Heartbeat};
 
@@ -20,107 +20,152 @@ use crate::{
     },
 };
 
-/// Handles a heartbeat whose signature is valid.
+/// Validates and records a heartbeat. The caller has verified that `key` signed it.
 ///
 /// # Errors
-/// When the heartbeat is of another node or another incarnation, or is not the newest.
+/// When the node has lost its access, or the heartbeat is too large, names another node or another
+/// incarnation, or is not newer than the last one.
 pub(crate) fn heartbeat(
     state: &mut KernelState,
     now: Now,
     wall_ms: u64,
     key: &PublicKey,
-    mut beat: Heartbeat,
+    mut heartbeat: Heartbeat,
 ) -> Result<(), CallRefusal> {
-    let node = state.nodes.speaks_for(key, &beat.node_id)?;
+    let node = state.nodes.speaks_for(key, &heartbeat.node_id)?;
     access::check_access(state, &node.record)?;
-    let invalid = |field, fault| Err(CallRefusal::Invalid { field, fault });
-    for (field, length, max) in [
-        ("reachable", beat.reachable.len(), MAX_REPORTED_PEERS),
-        ("votes", beat.votes.len(), MAX_MEMBERS),
-        ("proposal_faults", beat.proposal_faults.len(), MAX_MEMBERS),
-    ] {
-        if length > max {
-            return invalid(field, RequestFieldFault::TooMany { max });
-        }
-    }
-    notices::check("unfit", beat.unfit.as_ref())?;
-    notices::check(
-        "proposal",
-        beat.proposal
-            .as_ref()
-            .and_then(|report| report.waits_for.as_ref()),
-    )?;
-    let known = node.record.incarnation;
-    if beat.incarnation != known {
-        return Err(CallRefusal::Incarnation {
-            got: beat.incarnation,
-            known,
-        });
-    }
-    let last = node.live.beat.as_ref().map(|(_, beat)| beat.seq);
-    if let Some(last) = last.filter(|last| beat.seq <= *last) {
-        return Err(CallRefusal::Replay {
-            what: "seq",
-            got: beat.seq,
-            last,
-        });
-    }
-    // A node without a chain reports 0. Lags and rates must not count the heights below the origin.
-    beat.height = beat.height.max(state.membership.origin().height());
-    let context = disk_context(state, node, &beat, now);
-    let level = !beat.syncing && beat.height.0 + CAUGHT_UP_BLOCKS >= state.head(now).0;
-    let joins = state
+    check_sizes(&heartbeat)?;
+    check_is_newest(node, &heartbeat)?;
+
+    // A node without a chain reports height 0, but the genesis block may be far higher. The heights
+    // below the genesis must not count in lags and sync rates.
+    heartbeat.height = heartbeat.height.max(state.membership.origin().height());
+
+    let disk_context = disk_context(state, node, &heartbeat, now);
+    let is_caught_up =
+        !heartbeat.syncing && heartbeat.height.0 + CAUGHT_UP_BLOCKS >= state.head(now).0;
+    let lacks_seat = state
         .membership
         .chain()
         .is_some_and(|chain| !chain.validators.contains(key));
-    // After a pause of the whole machine, or a partition, the others get their time to report too.
-    if !joins && ends_silence(state, key, now) {
+
+    // If all validators were silent, the likely cause is a paused machine or a partition. Give the
+    // other validators time to report too, before any of them is replaced.
+    if !lacks_seat && is_first_after_total_silence(state, key, now) {
         state
             .fleet
             .hands_off(now, state.rules.timings.unhealthy_after);
     }
-    if level && joins {
+
+    // A learner that has caught up shows that adding nodes works, which resets that back-off.
+    if is_caught_up && lacks_seat {
         state.fleet.note_join(true, now);
     }
+
     let at = Moment { now, wall_ms };
-    state.nodes.report(at, beat, level, context);
+    state
+        .nodes
+        .report(at, heartbeat, is_caught_up, disk_context);
     Ok(())
 }
 
-/// Returns what the forecast needs to know of the settings, and of the trusted nodes on the disk of a heartbeat's sender.
-fn disk_context(state: &KernelState, sender: &Node, beat: &Heartbeat, now: Now) -> DiskContext {
-    let is_on_disk = |node: &&Node| {
-        node.live.beat.as_ref().is_some_and(|(at, other)| {
-            let both = other.resources.zip(beat.resources);
-            state.rules.is_news(*at, now)
-                && both.is_some_and(|(one, other)| disk::is_same_disk(&one, &other))
-                && state.is_trusted(&node.record)
-        })
+/// Checks the lists and notices of a heartbeat against their size limits.
+fn check_sizes(heartbeat: &Heartbeat) -> Result<(), CallRefusal> {
+    let check_length = |field: &'static str, length: usize, max: usize| {
+        if length > max {
+            let fault = RequestFieldFault::TooMany { max };
+            return Err(CallRefusal::Invalid { field, fault });
+        }
+        Ok(())
     };
-    let on_disk: Vec<&Node> = state.nodes.all().values().filter(is_on_disk).collect();
-    let others = on_disk
+    check_length("reachable", heartbeat.reachable.len(), MAX_REPORTED_PEERS)?;
+    check_length("votes", heartbeat.votes.len(), MAX_MEMBERS)?;
+    check_length(
+        "proposal_faults",
+        heartbeat.proposal_faults.len(),
+        MAX_MEMBERS,
+    )?;
+
+    notices::check("unfit", heartbeat.unfit.as_ref())?;
+    let proposal = heartbeat.proposal.as_ref();
+    notices::check(
+        "proposal",
+        proposal.and_then(|report| report.waits_for.as_ref()),
+    )
+}
+
+/// Checks that a heartbeat is from the registered incarnation, and is newer than the last one.
+fn check_is_newest(node: &Node, heartbeat: &Heartbeat) -> Result<(), CallRefusal> {
+    if heartbeat.incarnation != node.record.incarnation {
+        return Err(CallRefusal::Incarnation {
+            got: heartbeat.incarnation,
+            known: node.record.incarnation,
+        });
+    }
+
+    if let Some(previous) = node.last_heartbeat()
+        && heartbeat.seq <= previous.seq
+    {
+        return Err(CallRefusal::Replay {
+            what: "seq",
+            got: heartbeat.seq,
+            last: previous.seq,
+        });
+    }
+    Ok(())
+}
+
+/// Collects what the disk forecast of a heartbeat's sender needs: the settings, and the activity of
+/// the trusted nodes on the same disk.
+fn disk_context(
+    state: &KernelState,
+    sender: &Node,
+    heartbeat: &Heartbeat,
+    now: Now,
+) -> DiskContext {
+    let is_trusted_on_same_disk = |node: &&Node| {
+        let Some((received_at, other)) = &node.live.beat else {
+            return false;
+        };
+        let is_same_disk = other
+            .resources
+            .zip(heartbeat.resources)
+            .is_some_and(|(others, senders)| disk::is_same_disk(&others, &senders));
+        state.rules.is_news(*received_at, now) && is_same_disk && state.is_trusted(&node.record)
+    };
+    let nodes_on_disk: Vec<&Node> = state
+        .nodes
+        .all()
+        .values()
+        .filter(is_trusted_on_same_disk)
+        .collect();
+
+    let neighbour_growth = nodes_on_disk
         .iter()
-        .filter(|node| node.record.label != sender.record.label);
-    let rates = others.filter_map(|node| node.live.disk.growth());
-    let of_others = rates.map(|growth| growth.data).fold(0, u64::saturating_add);
+        .filter(|node| node.record.label != sender.record.label)
+        .filter_map(|node| node.live.disk.growth())
+        .map(|growth| growth.data)
+        .fold(0, u64::saturating_add);
     let is_shared = state.rules.shares_disk && state.fleet.managed_of(&sender.record).is_some();
+
     DiskContext {
         window: state.rules.disk_forecast_window,
         limit: state.disk_limit(&sender.record),
-        is_fetching: on_disk.iter().any(|node| node.live.is_fetching),
-        neighbour_growth: is_shared.then_some(of_others),
+        is_fetching: nodes_on_disk.iter().any(|node| node.live.is_fetching),
+        neighbour_growth: is_shared.then_some(neighbour_growth),
     }
 }
 
-/// Whether a validator that was given up as silent is the first to report again.
-fn ends_silence(state: &KernelState, key: &PublicKey, now: Now) -> bool {
-    let heard = |key| state.nodes.by_key(key)?.live.heard;
-    let is_overdue = |at: Now| now.saturating_sub(at) >= state.rules.timings.unhealthy_after;
-    let mut members = state
-        .membership
-        .chain()
-        .into_iter()
-        .flat_map(|chain| chain.validators.members());
-    heard(key).is_some_and(is_overdue)
-        && members.all(|member| heard(&member.public_key).is_none_or(is_overdue))
+/// Returns whether the node with `key` is overdue, and no validator has reported recently either.
+fn is_first_after_total_silence(state: &KernelState, key: &PublicKey, now: Now) -> bool {
+    let last_seen_at = |key: &PublicKey| state.nodes.by_key(key)?.live.heard;
+    let is_overdue = |seen_at: Now| !state.is_recent_report(seen_at, now);
+    if !last_seen_at(key).is_some_and(is_overdue) {
+        return false;
+    }
+
+    state.membership.chain().is_none_or(|chain| {
+        let mut members = chain.validators.members().iter();
+        members.all(|member| last_seen_at(&member.public_key).is_none_or(is_overdue))
+    })
 }

@@ -1,8 +1,13 @@
-//! Turns the planner's actions into commands for the runtime, and applies the changes that the runtime reports.
+//! Turns the planner's actions into commands for the runtime, and applies the changes that the
+//! runtime reports.
+//!
+//! An *instance* is the process or container that runs a managed node. Its *token* identifies it to
+//! the runtime, and tells reports about the current instance from those about earlier ones.
 
 use axolotl_common::{
     NodeId,
     registry_api::{Directive, StopReason},
+    sim_assert,
 };
 
 use crate::{
@@ -24,20 +29,22 @@ use crate::{
     },
 };
 
-/// Starts and stops instances, and records how they end.
+/// Starts and stops instances, and records their exits.
 pub(crate) struct Instances<'a> {
     pub(crate) state: &'a mut KernelState,
     pub(crate) out: &'a mut Output,
 }
 
 impl Instances<'_> {
-    /// At the very first start, makes the nodes of the genesis desired.
+    /// Records the nodes of the genesis as managed, so that the planner starts them. Does nothing
+    /// unless the store is new, and there is no sign of an existing chain.
     pub(crate) fn bootstrap(&mut self) {
         let state = &self.state;
-        let is_fresh = state.fleet.managed().is_empty() && state.nodes.all().is_empty();
-        if !is_fresh || !fences::may_form(state) {
+        let is_store_empty = state.fleet.managed().is_empty() && state.nodes.all().is_empty();
+        if !is_store_empty || !fences::may_form(state) {
             return;
         }
+
         let records = (1..=state.rules.genesis_nodes as u64).map(|number| ManagedRecord {
             leader: number == 1,
             ..ManagedRecord::new(number, InstanceOrigin::Registry)
@@ -45,19 +52,22 @@ impl Instances<'_> {
         self.state.fleet.put(records.collect(), self.out);
     }
 
-    fn put(&mut self, record: ManagedRecord) {
+    fn store_record(&mut self, record: ManagedRecord) {
         self.state.fleet.put(vec![record], self.out);
     }
 
-    /// Applies a change. An instance that is new here counts as running `since` this time.
-    pub(crate) fn changed(&mut self, change: RuntimeChange, since: Now) {
+    /// Applies a change that the runtime reports. An instance that has started counts as running
+    /// from `running_since`.
+    pub(crate) fn changed(&mut self, change: RuntimeChange, running_since: Now) {
         let fleet = &self.state.fleet;
         match change {
-            RuntimeChange::Started(found) => {
-                // The report may be late: it does not cancel a stop.
-                let current = fleet.current(&found.instance.node, &found.instance.token);
-                if !current.is_some_and(Managed::is_stopping) && !fleet.is_stale(&found) {
-                    self.runs(found, since);
+            RuntimeChange::Started(listed) => {
+                // The report of a start may arrive late, and must not cancel a stop in progress.
+                let is_stopping = fleet
+                    .current(&listed.instance.node, &listed.instance.token)
+                    .is_some_and(Managed::is_stopping);
+                if !is_stopping && !fleet.is_stale(&listed) {
+                    self.runs(listed, running_since);
                 }
             }
             RuntimeChange::Signalled { node, token } => {
@@ -66,15 +76,15 @@ impl Instances<'_> {
                 }
             }
             RuntimeChange::Ended { node, token, exit } => {
-                // A listing may have found this exit already.
-                if fleet
+                // Do not count the exit twice if a listing has already shown it.
+                let is_running = fleet
                     .current(&node, &token)
-                    .is_some_and(Managed::is_running)
-                {
+                    .is_some_and(Managed::is_running);
+                if is_running {
                     self.ended(&node, exit);
                 }
             }
-            RuntimeChange::Removed { node, token } => self.vanished(&node, &token),
+            RuntimeChange::Removed { node, token } => self.on_instance_deleted(&node, &token),
             RuntimeChange::Blocked { node, token, fault } => {
                 if fleet.current(&node, &token).is_some() {
                     self.state.fleet.blocked(&node, fault, self.out.at.now);
@@ -84,18 +94,20 @@ impl Instances<'_> {
         }
     }
 
-    /// Prepares the start of a node; returns `None` when the node should no longer run.
+    /// Stores the next start of a node, and returns the command for it. Returns `None` if the node
+    /// is already running, or should no longer run.
     pub(crate) fn start(
         &mut self,
         label: &NodeId,
         release: Option<String>,
     ) -> Option<RuntimeCommand> {
         let managed = self.state.fleet.managed().get(label)?;
-        let is_unwanted =
+        let are_starts_forbidden =
             self.state.fleet.is_shut_down() || fences::other_chain(self.state).is_some();
-        if is_unwanted || managed.is_running() || !managed.is_wanted() {
+        if are_starts_forbidden || managed.is_running() || !managed.is_wanted() {
             return None;
         }
+
         let record = ManagedRecord {
             generation: managed.record.next_generation(),
             release,
@@ -104,8 +116,17 @@ impl Instances<'_> {
         if record.release != managed.record.release {
             self.state.fleet.forget_crashes(label);
         }
-        let instance = record.instance.as_ref();
-        let home = instance.and_then(|instance| instance.machine.clone());
+
+        // A node that has run must return to the machine with its data, so it needs no zones.
+        let last_instance = record.instance.as_ref();
+        let home = last_instance.and_then(|instance| instance.machine.clone());
+        let zones = if home.is_some() {
+            Vec::new()
+        } else {
+            snapshot::zones_for(self.state, label, self.out.at.now)
+        };
+        let cordon = self.state.feature_requests.cordon.as_ref();
+
         let spec = SpawnSpec {
             node: label.clone(),
             number: record.number,
@@ -113,104 +134,121 @@ impl Instances<'_> {
             leader: record.leader,
             observer: record.observer,
             archive: record.archive,
-            zones: match home {
-                Some(_) => Vec::new(),
-                None => snapshot::zones_for(self.state, label, self.out.at.now),
-            },
+            zones,
             home,
-            reserved: self
-                .state
-                .feature_requests
-                .cordon
-                .as_ref()
-                .map(|one| one.zone.clone()),
+            reserved: cordon.map(|cordon| cordon.zone.clone()),
             release: record.release.clone(),
         };
-        self.put(record);
+        self.store_record(record);
         Some(RuntimeCommand::Spawn(spec))
     }
 
-    /// Adds a node with the next number.
-    pub(crate) fn add(&mut self, why: Need) {
-        // The runtime was checked once more after the plan was made.
-        if why != Need::Genesis && refusals::of_new_nodes(self.state).is_some() {
+    /// Adds a managed node with the next unused number. A later plan starts it.
+    pub(crate) fn add(&mut self, need: Need) {
+        // The runtime's preflight check runs again after the plan is made, and may have failed.
+        if need != Need::Genesis && refusals::of_new_nodes(self.state).is_some() {
             return;
         }
-        let archive = match &why {
-            Need::Failed { node, .. } | Need::Leaving { node } => archives::is_inherited(
-                self.state,
-                &snapshot::observe(self.state, self.out.at.now, None),
-                node,
-            ),
+
+        // The replacement of an archive node may have to be an archive node too.
+        let archive = match &need {
+            Need::Failed { node, .. } | Need::Leaving { node } => {
+                let observed = snapshot::observe(self.state, self.out.at.now, None);
+                archives::is_inherited(self.state, &observed, node)
+            }
             _ => false,
         };
-        // A store from an older backup has learned of validators that it never started, and labels must be unique within a set.
-        let seated = self
+
+        let record = ManagedRecord {
+            archive,
+            observer: matches!(need, Need::Observers { .. }),
+            ..ManagedRecord::new(self.next_unused_number(), InstanceOrigin::Registry)
+        };
+        let node = record.label.clone();
+        self.store_record(record);
+        self.out.event(&ClusterEvent::NodeAdded { node, why: need });
+    }
+
+    /// Returns the number for a new node.
+    fn next_unused_number(&self) -> u64 {
+        let validators = self
             .state
             .membership
             .chain()
             .map_or(&[][..], |chain| chain.validators.members());
+
+        // A store from an older backup may have learned of validators whose numbers it never
+        // assigned. Skip those numbers, because labels must be unique within a validator set.
         let mut number = self.state.max_number() + 1;
-        while seated
+        while validators
             .iter()
             .any(|member| member.node_id.number() == Some(number))
         {
             number += 1;
         }
-        let record = ManagedRecord {
-            archive,
-            observer: matches!(why, Need::Observers { .. }),
-            ..ManagedRecord::new(number, InstanceOrigin::Registry)
-        };
-        let node = record.label.clone();
-        self.put(record);
-        self.out.event(&ClusterEvent::NodeAdded { node, why });
+        number
     }
 
-    /// Removes a node; its data stays.
-    pub(crate) fn remove(&mut self, label: &NodeId, why: Removal) -> Option<RuntimeCommand> {
+    /// Stores the decision to remove a node, and returns the command for it. The node's data stays.
+    pub(crate) fn remove(&mut self, label: &NodeId, reason: Removal) -> Option<RuntimeCommand> {
         let record = self.state.fleet.managed().get(label)?.record.clone();
         let running = self.state.fleet.stop(label);
+
+        // If the decision is already stored, only the command is repeated.
         if record.removing.is_none() {
+            // Back off from adding nodes if this one runs, but has sent no heartbeat.
             let node = self.state.nodes.node_run_by(label);
             let has_joined = node.is_some_and(|node| node.live.beat.is_some());
             if running.is_some() && !has_joined {
                 self.state.fleet.note_join(false, self.out.at.now);
             }
-            let node = label.clone();
-            self.out.event(&ClusterEvent::RemovalDecided { node, why });
-            self.put(ManagedRecord {
-                removing: Some(why),
+
+            self.out.event(&ClusterEvent::RemovalDecided {
+                node: label.clone(),
+                why: reason,
+            });
+            self.store_record(ManagedRecord {
+                removing: Some(reason),
                 ..record
             });
         }
+
         Some(RuntimeCommand::Remove {
             node: label.clone(),
             running,
         })
     }
 
-    /// Forgets a node that was removed. The history feature tracks its remaining data.
+    /// Forgets a node whose removal is complete. The history feature tracks its remaining data.
     pub(crate) fn removed(&mut self, label: &NodeId) {
-        let number = self.state.max_number();
-        self.state.fleet.reserve(number, self.out);
-        let node = self.state.nodes.node_run_by(label);
-        let node = node.map(|node| node.record.label.clone());
-        self.state.fleet.forget(label, node.clone(), self.out);
-        if let Some(node) = node {
-            self.state.nodes.forget(&node);
+        // Store the highest number before the records go, so that no number is assigned twice.
+        let highest_number = self.state.max_number();
+        self.state.fleet.reserve(highest_number, self.out);
+
+        // The node's label differs from that of its instance if its data was ever wiped.
+        let node_label = self
+            .state
+            .nodes
+            .node_run_by(label)
+            .map(|node| node.record.label.clone());
+        self.state.fleet.forget(label, node_label.clone(), self.out);
+        if let Some(node_label) = node_label {
+            self.state.nodes.forget(&node_label);
         }
+
         self.out.push(Effect::NotifyStreams);
-        let node = label.clone();
-        self.out.event(&ClusterEvent::Removed { node });
+        self.out.event(&ClusterEvent::Removed {
+            node: label.clone(),
+        });
     }
 
-    /// Stops a node for good that left the validators by the operator's decision: through the runtime, or by
-    /// a directive to the node.
+    /// Stops a node that the operator has taken out of the validator set. A managed node is stopped
+    /// through the runtime and not restarted. Any other node gets a directive to stop.
     pub(crate) fn dismiss(&mut self, label: &NodeId) -> Option<RuntimeCommand> {
         let node = self.state.nodes.all().get(label)?;
         let Some(managed) = self.state.fleet.managed_of(&node.record) else {
-            // Repeated at each plan until the node is gone: a directive may be lost with its stream.
+            // Every plan repeats the directive until the node is gone, because a directive is lost
+            // if its stream breaks.
             if node.live.orders.is_empty() {
                 let reason = StopReason::TakenOut;
                 self.state.nodes.order(label, Directive::Stop { reason });
@@ -218,26 +256,29 @@ impl Instances<'_> {
             }
             return None;
         };
+
         let record = managed.record.clone();
-        let name = record.label.clone();
-        let node = name.clone();
-        self.out.event(&ClusterEvent::TakenOut { node });
-        self.put(ManagedRecord {
+        self.out.event(&ClusterEvent::TakenOut {
+            node: record.label.clone(),
+        });
+        self.store_record(ManagedRecord {
             stopped: Some(Stop::Drained),
             ..record.clone()
         });
-        self.state.fleet.stop(&name);
+        self.state.fleet.stop(&record.label);
         record.instance.map(RuntimeCommand::Stop)
     }
 
-    /// Records that an instance was removed.
-    fn vanished(&mut self, label: &NodeId, token: &str) {
+    /// Handles the deletion of an instance. Unless the registry is removing the node or shutting
+    /// down, the deletion counts as a deliberate stop by an operator.
+    fn on_instance_deleted(&mut self, label: &NodeId, token: &str) {
         let Some(managed) = self.state.fleet.current(label, token) else {
             return;
         };
         if managed.record.removing.is_some() || self.state.fleet.is_shut_down() {
             return;
         }
+
         if managed.is_running() {
             self.ended(label, Exit::Clean);
         }
@@ -245,8 +286,9 @@ impl Instances<'_> {
         self.state.fleet.stopped(label, Stop::Removed, self.out);
     }
 
-    fn has_seat(&self, label: &NodeId) -> bool {
-        let node = self.state.nodes.node_run_by(label);
+    /// Returns whether the node that an instance runs has a seat, or gets one by a signed record.
+    fn has_seat(&self, instance: &NodeId) -> bool {
+        let node = self.state.nodes.node_run_by(instance);
         node.is_some_and(|node| {
             self.state
                 .membership
@@ -254,52 +296,63 @@ impl Instances<'_> {
         })
     }
 
-    /// Records that an instance ended, or could not be started.
+    /// Records that an instance exited, or could not be started.
     pub(crate) fn ended(&mut self, label: &NodeId, exit: Exit) {
         let is_validator = self.has_seat(label) || self.state.membership.chain().is_none();
-        // If this store is a copy, the living registry restarts the node, and must be the faster one.
-        let is_own = fences::no_contact(self.state).is_none()
-            || self
-                .state
-                .fleet
-                .managed()
-                .get(label)
-                .is_some_and(|managed| managed.has_data);
-        let urgency = match is_validator && is_own {
-            true => Urgency::Validator,
-            false => Urgency::Learner,
+
+        // If too few validators call this registry and the node's data is not known to be here,
+        // this store may be a copy of another registry's. Use the slower back-off then, so that the
+        // other registry restarts its node first.
+        let managed = self.state.fleet.managed().get(label);
+        let has_data = managed.is_some_and(|managed| managed.has_data);
+        let is_own_node = fences::no_contact(self.state).is_none() || has_data;
+        let urgency = if is_validator && is_own_node {
+            Urgency::Validator
+        } else {
+            Urgency::Learner
         };
+
         self.state.nodes.exited(label);
         self.state.fleet.exited(label, exit, urgency, self.out);
     }
 
-    /// Puts an instance on record that another tool created.
+    /// Starts to manage an instance that another tool created.
     pub(crate) fn meet(&mut self, instance: &Instance) {
+        sim_assert!(
+            !self.state.fleet.managed().contains_key(&instance.node),
+            "a new managed record overwrites no existing one"
+        );
+
         let label = instance.node.clone();
         let number = match label.number() {
             Some(number) if number <= MAX_NODE_NUMBER => number,
             _ => self.state.max_number() + 1,
         };
-        self.put(ManagedRecord {
+        self.store_record(ManagedRecord {
             label,
             instance: Some(instance.clone()),
             ..ManagedRecord::new(number, InstanceOrigin::Given)
         });
     }
 
-    /// Records an instance that runs `since` this time, started by this registry or by others.
-    pub(crate) fn runs(&mut self, found: ListedInstance, since: Now) {
-        let instance = found.instance;
+    /// Records that an instance is running, whether or not this registry started it.
+    pub(crate) fn runs(&mut self, listed: ListedInstance, running_since: Now) {
+        let instance = listed.instance;
         let label = instance.node.clone();
+
         if !self.state.fleet.managed().contains_key(&label) {
-            if found.origin == InstanceOrigin::Registry {
+            // An unrecorded instance that a registry created is handled with the next listing.
+            if listed.origin == InstanceOrigin::Registry {
                 return;
             }
             self.meet(&instance);
         }
-        if self.state.fleet.seen(instance, since, self.out) && self.has_seat(&label) {
-            let mut all = self.state.fleet.managed().iter();
-            let are_others_stopped = all.any(|(other, managed)| {
+
+        // An operator who starts one stopped validator may be about to start the others, so pause
+        // replacements.
+        let was_started_by_hand = self.state.fleet.seen(instance, running_since, self.out);
+        if was_started_by_hand && self.has_seat(&label) {
+            let are_others_stopped = self.state.fleet.managed().iter().any(|(other, managed)| {
                 managed.record.stopped == Some(Stop::ByHand) && self.has_seat(other)
             });
             self.state

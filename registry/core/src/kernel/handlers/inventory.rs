@@ -1,5 +1,7 @@
-//! Compares the instances of the runtime with those on record: instances that run, that ended, and that
-//! others created.
+//! Reconciles the runtime's *listing* of all its instances with the managed nodes on record.
+//!
+//! A listing shows instances that run, that have exited, and that another tool created. It may also
+//! show nodes that only a newer store knows, if this store was restored from a backup.
 
 use std::collections::BTreeSet;
 
@@ -17,18 +19,19 @@ use crate::{
     },
 };
 
-/// Results of earlier listings of the runtime.
+/// What this process remembers from one listing of the runtime to the next.
 #[derive(Clone, Debug)]
 pub(crate) struct Sightings {
-    /// Whether the runtime has listed its instances once.
+    /// Whether the runtime has listed its instances at least once.
     pub(crate) looked: bool,
-    /// Highest number of a node that the store had assigned when this process started.
+    /// The highest node number that the store had assigned when this process started.
     pub(crate) given: u64,
-    /// Nodes that were managed or had kept data then: a predecessor may still start them.
+    /// The nodes that were managed, or whose data was retained, when this process started. A
+    /// delayed call of the previous registry process may still start them.
     inherited: BTreeSet<NodeId>,
-    /// Nodes whose instance had ended at the last listing, without a reported change so far.
+    /// The nodes that the last listing showed as exited, although the runtime has reported no exit.
     suspects: BTreeSet<NodeId>,
-    /// Nodes whose data the runtime holds, with or without an instance.
+    /// The nodes whose data the runtime holds, with or without an instance.
     pub(crate) data: BTreeSet<NodeId>,
     /// Whether the runtime creates the nodes of the genesis.
     pub(crate) makes_genesis_nodes: bool,
@@ -37,19 +40,20 @@ pub(crate) struct Sightings {
 impl Sightings {
     /// Returns the state before the first listing.
     pub(crate) fn new(state: &KernelState) -> Self {
-        let (managed, kept) = (state.fleet.managed(), &state.feature_requests.removed);
+        let managed = state.fleet.managed().keys();
+        let removed_with_data = &state.feature_requests.removed;
         Self {
             looked: false,
             given: state.max_number(),
-            inherited: managed.keys().chain(kept).cloned().collect(),
+            inherited: managed.chain(removed_with_data).cloned().collect(),
             suspects: BTreeSet::new(),
             data: BTreeSet::new(),
             makes_genesis_nodes: false,
         }
     }
 
-    /// Returns since when an instance that is found now counts as running; one from before this process
-    /// counts from the start of the process.
+    /// Returns since when a newly discovered instance counts as running. Before the first listing
+    /// it may be older than this process, and counts from the start of the process.
     pub(crate) fn since(&self, now: Now) -> Now {
         if self.looked { now } else { Now::ZERO }
     }
@@ -72,145 +76,212 @@ impl Inventory<'_> {
 
     /// Handles a listing of all instances. Returns the duplicates, which must be stopped.
     ///
-    /// An end that was `missed` counts as it is found. Otherwise the runtime will report the change together
-    /// with its true cause; the end counts only when the next listing finds it too.
-    pub(crate) fn observe(&mut self, found: Vec<ListedInstance>, missed: bool) -> Vec<Instance> {
-        let is_first = !std::mem::replace(&mut self.sightings.looked, true);
-        let now = self.out.at.now;
-        self.take_charge(&found, is_first);
-        let there: BTreeSet<NodeId> = found.iter().map(|f| f.instance.node.clone()).collect();
-        let (mut running, ended): (Vec<ListedInstance>, Vec<ListedInstance>) =
-            found.into_iter().partition(|found| found.ended.is_none());
-        running.iter().for_each(|found| self.remove_again(found));
-        // Of two instances of a node, the one on record goes on: the other may come back with a machine that was cut off.
-        running.sort_by_key(|found| {
-            let Instance { node, token, .. } = &found.instance;
-            let managed = self.state.fleet.managed().get(node);
-            let known = managed.and_then(|managed| managed.record.instance.as_ref());
-            known.is_none_or(|known| known.token != *token)
-        });
-        let (mut doubles, mut runs) = (Vec::new(), BTreeSet::new());
-        for found in running {
-            let label = found.instance.node.clone();
-            let is_known = self.state.fleet.managed().contains_key(&label);
-            let number = label
-                .number()
-                .filter(|_| found.origin == InstanceOrigin::Registry);
-            let of_newer = number.filter(|number| !is_known && *number > self.sightings.given);
-            // An instance of the registry that is not on record: removed already, or of a start that was
-            // given up.
-            if let Some(number) = of_newer {
-                self.of_newer_store(found, number);
-            } else if self.state.fleet.is_stale(&found)
-                || !runs.insert(label)
-                || (!is_known && found.origin == InstanceOrigin::Registry)
-            {
-                doubles.push(found.instance);
-            } else {
-                self.instances().runs(found, now);
-            }
+    /// `missed_changes` says that the runtime may have failed to report changes before the listing.
+    pub(crate) fn observe(
+        &mut self,
+        listing: Vec<ListedInstance>,
+        missed_changes: bool,
+    ) -> Vec<Instance> {
+        let is_first_listing = !self.sightings.looked;
+        self.sightings.looked = true;
+        self.manage_nodes_with_data(&listing, is_first_listing);
+
+        let listed_labels: BTreeSet<NodeId> = listing
+            .iter()
+            .map(|listed| listed.instance.node.clone())
+            .collect();
+        let (running, ended): (Vec<ListedInstance>, Vec<ListedInstance>) = listing
+            .into_iter()
+            .partition(|listed| listed.ended.is_none());
+
+        for listed in &running {
+            self.repeat_removal_if_restarted(listed);
         }
-        if is_first {
+        let (running_labels, mut duplicates) = self.observe_running(running);
+
+        if is_first_listing {
             revival::look_back(self.state, &ended, &self.sightings.data, self.out);
         }
-        let mut ends: Vec<(NodeId, Exit)> = Vec::new();
-        for found in ended {
-            let label = found.instance.node.clone();
-            match (self.state.fleet.managed().get(&label), found.ended) {
-                (Some(_), Some(exit)) => ends.push((label, exit)),
-                (None, _) if found.origin == InstanceOrigin::Given => {
-                    self.instances().meet(&found.instance);
-                }
-                // Data of a removed node, which an older copy of the store knows nothing of.
-                (None, _) if self.state.membership.chain().is_some() => {
-                    self.state
-                        .fleet
-                        .reserve(label.number().unwrap_or_default(), self.out);
-                }
-                _ => {}
-            }
-        }
-        // Instances that ran, and of which nothing is left.
-        for label in self.state.fleet.managed().keys() {
-            if !ends.iter().any(|(ended, _)| ended == label) {
-                let exit = Exit::Crash(Crash::Gone);
-                ends.push((label.clone(), exit));
-            }
-        }
-        let mut suspects = BTreeSet::new();
-        for (label, exit) in ends {
-            let managed = self.state.fleet.managed().get(&label);
-            let ran = managed.is_some_and(Managed::is_running);
-            if runs.contains(&label) || !ran {
-                continue;
-            }
-            if missed || self.sightings.suspects.contains(&label) {
-                self.instances().ended(&label, exit);
-            } else {
-                suspects.insert(label);
-            }
-        }
-        self.sightings.suspects = suspects;
-        self.state.fleet.listed(&there, &self.sightings.data);
+
+        let exits = self.observe_ended(ended);
+        self.apply_exits(exits, &running_labels, missed_changes);
+
+        self.state
+            .fleet
+            .listed(&listed_labels, &self.sightings.data);
         if self.sightings.makes_genesis_nodes {
             self.instances().bootstrap();
         }
-        // What such a store does not know may well be the chain.
+
+        // Stop nothing if the store was restored or adopted, or lacks the genesis of an existing
+        // chain. The instances that such a store does not know may be the chain's validators.
         if self.state.provenance.is_unconfirmed() || fences::other_chain(self.state).is_some() {
-            doubles.clear();
+            duplicates.clear();
         }
-        doubles
+        duplicates
     }
 
-    /// Repeats the removal of a node that runs although this store removed it. A predecessor's late start may have given it a new
-    /// volume and a new key, which a mere stop would leave behind.
-    fn remove_again(&mut self, found: &ListedInstance) {
-        let label = &found.instance.node;
-        let is_stray = found.origin == InstanceOrigin::Registry
+    /// Records the running instances. Returns the labels that have a running instance, and the
+    /// instances that should not be running.
+    fn observe_running(
+        &mut self,
+        mut running: Vec<ListedInstance>,
+    ) -> (BTreeSet<NodeId>, Vec<Instance>) {
+        let now = self.out.at.now;
+
+        // Sort the instances on record first, so that they are the ones that keep running. A second
+        // instance of a node can appear when a machine that was cut off comes back.
+        running.sort_by_key(|listed| {
+            let Instance { node, token, .. } = &listed.instance;
+            let managed = self.state.fleet.managed().get(node);
+            let on_record = managed.and_then(|managed| managed.record.instance.as_ref());
+            on_record.is_none_or(|on_record| on_record.token != *token)
+        });
+
+        let mut running_labels = BTreeSet::new();
+        let mut duplicates = Vec::new();
+        for listed in running {
+            let label = listed.instance.node.clone();
+            let is_unrecorded_registry_node = listed.origin == InstanceOrigin::Registry
+                && !self.state.fleet.managed().contains_key(&label);
+
+            if is_unrecorded_registry_node
+                && let Some(number) = label.number()
+                && number > self.sightings.given
+            {
+                self.observe_node_of_newer_store(listed, number);
+                continue;
+            }
+            if self.state.fleet.is_stale(&listed) {
+                duplicates.push(listed.instance);
+                continue;
+            }
+
+            // An unrecorded instance with a number that this store assigned belongs to a node that
+            // was removed, or to a start that was given up.
+            let is_first_of_node = running_labels.insert(label);
+            if is_first_of_node && !is_unrecorded_registry_node {
+                self.instances().runs(listed, now);
+            } else {
+                duplicates.push(listed.instance);
+            }
+        }
+        (running_labels, duplicates)
+    }
+
+    /// Handles the instances that have exited. Returns, for every managed node, the exit that
+    /// applies if none of its instances is running.
+    fn observe_ended(&mut self, ended: Vec<ListedInstance>) -> Vec<(NodeId, Exit)> {
+        let mut exits: Vec<(NodeId, Exit)> = Vec::new();
+        for listed in ended {
+            let label = listed.instance.node.clone();
+            if self.state.fleet.managed().contains_key(&label) {
+                exits.extend(listed.ended.map(|exit| (label, exit)));
+            } else if listed.origin == InstanceOrigin::Given {
+                self.instances().meet(&listed.instance);
+            } else if self.state.membership.chain().is_some() {
+                // The instance is left over from a removed node. An older copy of the store may
+                // never have known that node, and must not assign its number again.
+                let number = label.number().unwrap_or_default();
+                self.state.fleet.reserve(number, self.out);
+            }
+        }
+
+        // Any other managed node that is not running has disappeared from the runtime altogether.
+        for label in self.state.fleet.managed().keys() {
+            if !exits.iter().any(|(exited, _)| exited == label) {
+                exits.push((label.clone(), Exit::Crash(Crash::Gone)));
+            }
+        }
+        exits
+    }
+
+    /// Records the exits of the nodes that were believed to be running, and are not.
+    ///
+    /// Unless the runtime has missed changes, it is about to report such an exit with its true
+    /// cause. The exit is then recorded only if the next listing shows it too.
+    fn apply_exits(
+        &mut self,
+        exits: Vec<(NodeId, Exit)>,
+        running_labels: &BTreeSet<NodeId>,
+        missed_changes: bool,
+    ) {
+        let mut unconfirmed_exits = BTreeSet::new();
+        for (label, exit) in exits {
+            let managed = self.state.fleet.managed().get(&label);
+            let was_running = managed.is_some_and(Managed::is_running);
+            if running_labels.contains(&label) || !was_running {
+                continue;
+            }
+
+            if missed_changes || self.sightings.suspects.contains(&label) {
+                self.instances().ended(&label, exit);
+            } else {
+                unconfirmed_exits.insert(label);
+            }
+        }
+        self.sightings.suspects = unconfirmed_exits;
+    }
+
+    /// Repeats the removal of a node that is running although this store removed it.
+    ///
+    /// A delayed call of the previous registry process may have started the node with a new volume
+    /// and a new key. Only stopping the node would leave both behind.
+    fn repeat_removal_if_restarted(&mut self, listed: &ListedInstance) {
+        let label = &listed.instance.node;
+        let is_stray = listed.origin == InstanceOrigin::Registry
             && !self.state.fleet.managed().contains_key(label)
             && !self.state.provenance.is_unconfirmed()
             && !mutant!(StrayDataLeft);
-        if let Some(number) = label.number().filter(|_| is_stray)
+
+        if is_stray
+            && let Some(number) = label.number()
             && self.sightings.inherited.remove(label)
         {
             tracing::warn!(node = %label, "{label} was removed and is running again; repeating the removal");
             let record = ManagedRecord {
                 removing: Some(Removal::Surplus),
-                generation: found.instance.generation,
+                generation: listed.instance.generation,
                 ..ManagedRecord::new(number, InstanceOrigin::Registry)
             };
             self.state.fleet.put(vec![record], self.out);
         }
     }
 
-    /// Puts nodes on record whose data is here and that the chain may need, although this store does not manage them.
-    fn take_charge(&mut self, found: &[ListedInstance], is_first: bool) {
+    /// Starts to manage the nodes that the chain may need, whose data the runtime holds although
+    /// the store has no record of managing them.
+    fn manage_nodes_with_data(&mut self, listing: &[ListedInstance], is_first_listing: bool) {
         let state = &mut *self.state;
         if state.membership.chain().is_none() {
             return;
         }
+
         for label in &self.sightings.data {
-            let is_known = state.fleet.managed().contains_key(label)
-                || state.feature_requests.removed.contains(label);
-            let Some(number) = label
-                .number()
-                .filter(|number| !is_known && *number <= MAX_NODE_NUMBER)
-            else {
+            let Some(number) = label.number() else {
                 continue;
             };
+            let is_on_record = state.fleet.managed().contains_key(label)
+                || state.feature_requests.removed.contains(label);
+            if is_on_record || number > MAX_NODE_NUMBER {
+                continue;
+            }
             state.fleet.reserve(number, self.out);
-            let found = found.iter().find(|found| found.instance.node == *label);
-            // A newer store created the node, and nobody has started it since. Which seats that store gave out is learned later.
-            let is_left = is_first
+
+            // A stopped node that a newer store created may be a validator. This store learns only
+            // later which seats the newer one assigned.
+            let listed = listing.iter().find(|listed| listed.instance.node == *label);
+            let is_left_by_newer_store = is_first_listing
                 && number > self.sightings.given
-                && found.is_none_or(|found| found.ended.is_some());
-            if (state.is_member(label) || state.provenance.is_unconfirmed() || is_left)
-                && !mutant!(DisksNotAdopted)
-            {
+                && listed.is_none_or(|listed| listed.ended.is_some());
+            let may_be_validator = state.is_member(label)
+                || state.provenance.is_unconfirmed()
+                || is_left_by_newer_store;
+
+            if may_be_validator && !mutant!(DisksNotAdopted) {
                 tracing::info!(node = %label, "found the data of {label}; the registry now manages this node");
                 let record = ManagedRecord {
-                    instance: found.map(|found| found.instance.clone()),
-                    generation: found.map_or(1, |found| found.instance.generation),
+                    instance: listed.map(|listed| listed.instance.clone()),
+                    generation: listed.map_or(1, |listed| listed.instance.generation),
                     ..ManagedRecord::new(number, InstanceOrigin::Registry)
                 };
                 state.fleet.put(vec![record], self.out);
@@ -218,29 +289,37 @@ impl Inventory<'_> {
         }
     }
 
-    /// Handles an instance whose number this store never assigned: a newer store created it, of which this
-    /// one is an older copy. The number is not assigned again. A validator is put on record, others are left
+    /// Handles a running instance whose number this store never assigned, because the store is an
+    /// older copy of the one that created the instance.
+    ///
+    /// Reserves the number. Starts to manage the node if it is a validator, and otherwise leaves it
     /// alone.
-    fn of_newer_store(&mut self, found: ListedInstance, number: u64) {
+    fn observe_node_of_newer_store(&mut self, listed: ListedInstance, number: u64) {
         let now = self.out.at.now;
-        let instance = &found.instance;
+        let instance = &listed.instance;
         self.state.fleet.reserve(number, self.out);
+
         let node = self.state.nodes.all().get(&instance.node);
-        let key = node.map(|node| node.record.public_key);
-        if key.is_some_and(|key| self.state.membership.has_or_gets_seat(&key)) {
-            let record = ManagedRecord {
-                instance: Some(instance.clone()),
-                generation: instance.generation,
-                ..ManagedRecord::new(number, InstanceOrigin::Registry)
-            };
-            self.state.fleet.put(vec![record], self.out);
-            self.instances().runs(found, now);
+        let has_seat = node.is_some_and(|node| {
+            self.state
+                .membership
+                .has_or_gets_seat(&node.record.public_key)
+        });
+        if !has_seat {
+            tracing::warn!(
+                node = %instance.node,
+                "{} is running, but this store has no record of creating it: the store is an older copy; leaving the node alone",
+                instance.node
+            );
             return;
         }
-        tracing::warn!(
-            node = %instance.node,
-            "{} is running, but this store has no record of creating it: the store is an older copy; leaving the node alone",
-            instance.node
-        );
+
+        let record = ManagedRecord {
+            instance: Some(instance.clone()),
+            generation: instance.generation,
+            ..ManagedRecord::new(number, InstanceOrigin::Registry)
+        };
+        self.state.fleet.put(vec![record], self.out);
+        self.instances().runs(listed, now);
     }
 }

@@ -1,8 +1,12 @@
-//! Records lost votes and equivocations, from the reports of validators.
+//! Records two kinds of misconduct that nodes report in their heartbeats.
 //!
-//! Nodes show the two signatures in their heartbeats, and the registry checks them: nobody is accused on a node's
-//! word. An honest validator never equivocates, so its key is stolen, runs twice, or lies. Another node takes its seat
-//! at once, and the key never gets one again; a new data directory has a new key.
+//! A validator is *silent* if it is alive, but its votes do not reach the other validators.
+//!
+//! A validator *equivocates* if it signs two conflicting messages. The reporter sends both
+//! signatures and the registry verifies them, so no node can accuse another without proof. An
+//! honest validator never equivocates: its key is stolen or runs twice, or the validator is
+//! malicious. Another node takes its seat at once, and the key never gets a seat again. A new data
+//! directory has a new key.
 
 use axolotl_common::{Evidence, NodeId, PublicKey, registry_api::NodeState};
 
@@ -24,33 +28,40 @@ use crate::{
     },
 };
 
-/// Most keys whose equivocation is remembered: as many as nodes. Each of them was a validator.
+/// Limit on the keys whose equivocation is remembered. Each of them has been a validator.
 const MAX_EQUIVOCATIONS: usize = MAX_NODES_KNOWN;
 
-/// Handles the evidence in a node's heartbeat.
+/// Verifies and records the evidence of equivocation in a node's heartbeat.
 pub(crate) fn accuse(
     state: &mut KernelState,
     reporter: &NodeId,
-    evidence: Vec<Evidence>,
+    reported_evidence: Vec<Evidence>,
     out: &mut Output,
 ) {
     let Some(chain) = state.membership.chain().map(|chain| chain.document.chain()) else {
         return;
     };
-    for evidence in evidence {
+
+    for evidence in reported_evidence {
         let key = *evidence.validator();
-        let is_known = state.conduct.equivocations().contains_key(&key);
-        let label = state.nodes.labels().get(&key).cloned();
-        let label = label.filter(|_| !is_known && state.membership.has_named(&key));
-        let Some(node) = label.filter(|_| state.conduct.equivocations().len() < MAX_EQUIVOCATIONS)
-        else {
+        let Some(node) = state.nodes.labels().get(&key).cloned() else {
             continue;
         };
+        let equivocations = state.conduct.equivocations();
+        if equivocations.contains_key(&key)
+            || !state.membership.has_named(&key)
+            || equivocations.len() >= MAX_EQUIVOCATIONS
+        {
+            continue;
+        }
+
+        // An honest node never sends invalid evidence, so skip the rest of this reporter's list
+        // instead of spending time on its signatures.
         if !evidence.verify(&chain) && !mutant!(EvidenceUnchecked) {
             tracing::warn!(%reporter, %node, "ignoring invalid evidence from {reporter} against {node}");
-            // No honest node does. The rest would only cost time.
             return;
         }
+
         let equivocation = Equivocation {
             evidence,
             reporter: reporter.clone(),
@@ -59,17 +70,19 @@ pub(crate) fn accuse(
     }
 }
 
-/// A change of a member's silence.
+/// A validator whose votes have stopped arriving, or are arriving again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SilenceChange {
-    /// Label of the member.
+    /// The label of the validator.
     pub label: NodeId,
-    /// Set when the member's votes ceased to arrive; `None` when they arrive again.
+    /// Set if the validator's votes have stopped arriving; `None` if they are arriving again.
     pub silence: Option<Silence>,
 }
 
-/// Judges again whose votes do not arrive, and returns what changed. A member that is not heard any more,
-/// or that is no member any more, is left out: other events report that.
+/// Updates the set of validators whose votes do not arrive, and returns the changes.
+///
+/// A validator that is no longer alive, or has lost its seat, leaves the set without a change being
+/// returned, because other events report that.
 pub(crate) fn review_votes(
     state: &mut KernelState,
     now: Now,
@@ -78,82 +91,88 @@ pub(crate) fn review_votes(
     let Some(chain) = state.membership.chain() else {
         return Vec::new();
     };
-    let set = &chain.validators;
+    let validators = &chain.validators;
     let state_of = |key: &PublicKey| Some(verdicts.get(state.nodes.labels().get(key)?)?.state);
-    let mut reporters = Vec::new();
-    for member in set.members() {
-        let Some(node) = state.nodes.by_key(&member.public_key) else {
-            continue;
-        };
-        let Some((at, beat)) = &node.live.beat else {
-            continue;
-        };
-        let fresh = state.rules.is_news(*at, now) && beat.epoch == set.epoch() && !beat.syncing;
-        if fresh && state_of(&member.public_key) == Some(NodeState::Healthy) {
-            reporters.push(Reporter {
-                label: &node.record.label,
-                key: member.public_key,
-                leads: state.conduct.leader() == Some(&node.record.label),
-                head: beat.height,
-                at: *at,
-                votes: &beat.votes,
-            });
-        }
-    }
-    let reports_in_time = |key: &PublicKey| {
+    let is_alive = |key: &PublicKey| {
         matches!(
             state_of(key),
             Some(NodeState::Healthy | NodeState::Syncing | NodeState::Unreachable)
         )
     };
-    let mut silences = judge(set, &reporters, state.conduct.silences(), now);
-    silences.retain(|key, _| reports_in_time(key));
+
+    // Only a healthy validator that follows the current epoch can say whose votes it receives.
+    let mut reporters = Vec::new();
+    for member in validators.members() {
+        let Some(node) = state.nodes.by_key(&member.public_key) else {
+            continue;
+        };
+        let Some((received_at, heartbeat)) = &node.live.beat else {
+            continue;
+        };
+
+        let is_report_current = state.rules.is_news(*received_at, now)
+            && heartbeat.epoch == validators.epoch()
+            && !heartbeat.syncing;
+        if is_report_current && state_of(&member.public_key) == Some(NodeState::Healthy) {
+            reporters.push(Reporter {
+                label: &node.record.label,
+                key: member.public_key,
+                leads: state.conduct.leader() == Some(&node.record.label),
+                head: heartbeat.height,
+                at: *received_at,
+                votes: &heartbeat.votes,
+            });
+        }
+    }
+
+    let previous_silences = state.conduct.silences();
+    let mut silences = judge(validators, &reporters, previous_silences, now);
+    silences.retain(|key, _| is_alive(key));
+
     let mut changes = Vec::new();
     for (key, silence) in &silences {
-        if !state.conduct.silences().contains_key(key)
-            && let Some(label) = state.nodes.labels().get(key)
-        {
+        let has_stopped_voting = !previous_silences.contains_key(key);
+        if has_stopped_voting && let Some(label) = state.nodes.labels().get(key) {
             changes.push(SilenceChange {
                 label: label.clone(),
                 silence: Some(silence.clone()),
             });
         }
     }
-    for key in state.conduct.silences().keys() {
-        let stays = set.contains(key) && reports_in_time(key);
-        if stays
-            && !silences.contains_key(key)
-            && let Some(label) = state.nodes.labels().get(key)
-        {
+    for key in previous_silences.keys() {
+        let votes_again = validators.contains(key) && is_alive(key) && !silences.contains_key(key);
+        if votes_again && let Some(label) = state.nodes.labels().get(key) {
             changes.push(SilenceChange {
                 label: label.clone(),
                 silence: None,
             });
         }
     }
+
     state.conduct.set_silences(silences);
     changes
 }
 
-/// Records that a validator is replaced although it is alive, before the change is signed.
+/// Records a *swap*, if `change` is one: the replacement of a validator that is alive, but whose
+/// votes do not arrive. Must be called before the change is signed.
 pub(crate) fn note_swap(state: &mut KernelState, change: &SeatChange, out: &mut Output) {
     let SeatChange::Replaced { node, by } = change else {
         return;
     };
-    let record = |label: &NodeId| Some(&state.nodes.all().get(label)?.record);
-    let (Some(replaced), Some(successor)) = (record(node), record(by)) else {
+    let record_of = |label: &NodeId| Some(&state.nodes.all().get(label)?.record);
+    let (Some(replaced), Some(successor)) = (record_of(node), record_of(by)) else {
         return;
     };
     if !state.conduct.silences().contains_key(&replaced.public_key) {
         return;
     }
+
     let swap = Swap {
         replaced: replaced.public_key,
         incarnation: replaced.incarnation,
         successor: successor.public_key,
         at_ms: out.at.wall_ms,
     };
-
     let until = out.at.now + SWAP_INTERVAL;
     state.conduct.swapped(LastSwap { swap, until }, out);
 }

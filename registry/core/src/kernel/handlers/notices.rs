@@ -1,4 +1,4 @@
-//! Bounds on the reasons that nodes report.
+//! Limits the size of the notices, which are coded reasons with data, that nodes send.
 
 use axolotl_common::registry_api::Notice;
 
@@ -7,11 +7,12 @@ use crate::{
     types::refusal::{CallRefusal, RequestFieldFault},
 };
 
-/// Deepest nesting of a reason's data; nodes use one or two levels. Events and `/status` wrap it in more, and JSON deeper than
-/// 128 levels is written but cannot be read again, neither from the store nor by the gateway.
+/// Limit on the nesting of a notice's data. Nodes use one or two levels, and events and `/status`
+/// add more around them. JSON that is deeper than 128 levels can be written, but neither the store
+/// nor the gateway could read it again.
 const MAX_DEPTH: usize = 8;
 
-/// Checks the reason in a field of a node's call.
+/// Checks the size and the nesting of the notice in one field of a node's request.
 pub(crate) fn check(field: &'static str, notice: Option<&Notice>) -> Result<(), CallRefusal> {
     let fault = match notice {
         Some(notice) if notice.size() > MAX_TEXT_LEN => {

@@ -1,11 +1,16 @@
-//! The operator's proposals about owners, parameters and forks. The registry signs the record; approvers sign it at their own nodes.
+//! Handles the operator's proposals to change owners, parameters or forks. The registry signs the
+//! record of a proposal, and the approvers sign it at their own nodes.
 //!
-//! One proposal is open at a time, since whichever record takes force voids all others. Repeating it changes nothing. A change of the
-//! owners replaces any other proposal, and one of parameters replaces its like.
+//! A proposal's *motion* is the change that it asks for. A *withdrawal* is a record that changes
+//! nothing, and only supersedes the proposal before it.
+//!
+//! Only one proposal is open at a time, because the record that comes into force voids all others.
+//! Repeating the open proposal changes nothing. A change of the owners replaces any other proposal,
+//! and a change of parameters replaces another change of parameters.
 
 use axolotl_common::{
     Epoch, ForkChange, ParamsChange, SignedRecord, owners::check_succession, params::ParamsRequest,
-    proposal::ProposedChange, registry_api::OwnerChange,
+    proposal::ProposedChange, registry_api::OwnerChange, sim_assert,
 };
 
 use crate::{
@@ -36,209 +41,242 @@ pub(crate) struct Proposer<'a> {
 }
 
 impl Proposer<'_> {
-    /// Returns the chain, unless a recovery or a missing signature keeps it from taking a proposal.
-    fn chain(&self) -> Result<&TrackedChain, CallRefusal> {
+    /// Returns the chain, unless it cannot take a proposal now: during a recovery, or while a
+    /// record waits for its signature.
+    fn chain_ready_for_proposal(&self) -> Result<&TrackedChain, CallRefusal> {
         let chain = self
             .state
             .membership
             .chain()
             .ok_or(CallRefusal::StillForming)?;
-        let recovers = self.state.recovering.is_some()
-            || chain
-                .pending
-                .as_ref()
-                .is_some_and(|signed| signed.record.kind.takes_effect_between_blocks());
-        if recovers || chain.unsigned().is_some() {
+
+        let has_pending_recovery_record = chain
+            .pending
+            .as_ref()
+            .is_some_and(|signed| signed.record.kind.takes_effect_between_blocks());
+        let is_recovering = self.state.recovering.is_some() || has_pending_recovery_record;
+        if is_recovering || chain.unsigned().is_some() {
             return Err(CallRefusal::ValidatorsChange);
         }
         Ok(chain)
     }
 
     /// Returns the number of the open proposal, if it has this motion.
-    fn repeated(&self, motion: &ProposedChange) -> Option<Epoch> {
-        let open = self.state.membership.chain()?.open_proposal()?;
-        (open.motion == motion).then(|| open.epoch())
+    fn open_proposal_with(&self, motion: &ProposedChange) -> Option<Epoch> {
+        let proposal = self.state.membership.chain()?.open_proposal()?;
+        (proposal.motion == motion).then(|| proposal.epoch())
     }
 
-    /// Returns the motion that a withdrawal is about: of the live proposal, or of the one that is being withdrawn already.
-    fn withdrawable(&self) -> Option<&ProposedChange> {
+    /// Returns the motion to which a request to withdraw refers: that of the proposal which may
+    /// still take effect, or of the one that is already being withdrawn.
+    fn motion_to_withdraw(&self) -> Option<&ProposedChange> {
         let mut proposals = self.state.membership.chain()?.proposals();
         let newest = proposals.next()?;
-        let meant = if newest.is_alive() {
-            Some(newest)
-        } else {
-            proposals
-                .next()
-                .filter(|_| newest.fate == ProposalOutcome::Open)
-        };
-        Some(meant?.motion)
+        if newest.is_alive() {
+            return Some(newest.motion);
+        }
+
+        // An open record that is not alive is itself a withdrawal, of the proposal before it.
+        if newest.fate == ProposalOutcome::Open {
+            return Some(proposals.next()?.motion);
+        }
+        None
     }
 
-    fn add(&mut self, signed: SignedRecord) -> Epoch {
+    /// Stores a record as the pending one, and returns its number.
+    fn store_as_pending(&mut self, signed: SignedRecord) -> Epoch {
+        sim_assert!(
+            self.state.recovering.is_none(),
+            "no proposal is signed during a recovery"
+        );
+
         let epoch = signed.record.number;
         self.state.membership.add(signed, Source::Planner, self.out);
         epoch
     }
 
+    /// Proposes a change of the owners, or withdraws a proposal.
     pub(crate) fn change_owners(
         &mut self,
         change: OwnerChange,
     ) -> Result<ClusterEvent, CallRefusal> {
-        let epoch = match change {
-            OwnerChange::Withdraw if self.withdrawable().is_none() => {
+        let epoch = if matches!(change, OwnerChange::Withdraw) {
+            if self.motion_to_withdraw().is_none() {
                 return Err(OwnerRefusal::Unchanged.into());
             }
-            OwnerChange::Withdraw => self.sign_rules(
-                &ProposedChange::WITHDRAWAL,
-                &SeatChange::Params {
-                    change: ParamsChange::Withdraw,
-                },
-            )?,
-            _ => self.sign_owners(&change)?,
+            let withdrawal = SeatChange::Params {
+                change: ParamsChange::Withdraw,
+            };
+            self.sign_rule_change(&ProposedChange::WITHDRAWAL, &withdrawal)?
+        } else {
+            self.sign_owner_change(&change)?
         };
+
         Ok(ClusterEvent::EpochSigned {
             epoch,
             why: SeatChange::Owners { change },
         })
     }
 
-    fn sign_owners(&mut self, change: &OwnerChange) -> Result<Epoch, CallRefusal> {
-        let (state, chain, now) = (&*self.state, self.chain()?, self.out.at.now);
+    /// Signs a record that changes the owners, and returns its number. If the open proposal already
+    /// makes this change, returns that proposal's number instead.
+    fn sign_owner_change(&mut self, change: &OwnerChange) -> Result<Epoch, CallRefusal> {
+        let state = &*self.state;
+        let chain = self.chain_ready_for_proposal()?;
+        let now = self.out.at.now;
+        let observed = snapshot::observe(state, now, None);
         let roster = Roster {
             state,
             chain,
-            observed: &snapshot::observe(state, now, None),
+            observed: &observed,
         };
+
         let (members, ownership) = match (change, chain.validators.ownership()) {
             (OwnerChange::Init { owners }, None) => {
-                let (members, first) = roster.first(owners)?;
-                let has_seats = chain
+                let (members, first_ownership) = roster.first(owners)?;
+
+                // A motion names only the owners' shares, so compare the individual seats too.
+                let are_same_seats_proposed = chain
                     .ownerships()
-                    .any(|proposed| proposed.seats == first.seats);
-                if let Some(epoch) = self
-                    .repeated(&ProposedChange::from(&first))
-                    .filter(|_| has_seats)
-                {
+                    .any(|proposed| proposed.seats == first_ownership.seats);
+                let motion = ProposedChange::from(&first_ownership);
+                if are_same_seats_proposed && let Some(epoch) = self.open_proposal_with(&motion) {
                     return Ok(epoch);
                 }
-                (members, first)
+                (members, first_ownership)
             }
             (_, None) => return Err(OwnerRefusal::NoOwners.into()),
-            (_, Some(old)) => {
-                let (shares, fault_model) = roster::wanted(old, change)?;
-                if let Some(epoch) = self.repeated(&ProposedChange::Owners {
+            (_, Some(current_ownership)) => {
+                let (shares, fault_model) = roster::wanted(current_ownership, change)?;
+                let motion = ProposedChange::Owners {
                     shares: shares.clone(),
                     fault_model,
-                }) {
+                };
+                if let Some(epoch) = self.open_proposal_with(&motion) {
                     return Ok(epoch);
                 }
-                roster.changed(old, &shares, fault_model)?
+                roster.changed(current_ownership, &shares, fault_model)?
             }
         };
-        let signed = chain.sign_next(
-            members,
-            Some(Box::new(ownership)),
-            state.head(now),
-            self.settings,
-        );
-        let signed = signed.ok_or(CallRefusal::ValidatorsChange)?;
+
+        let head = state.head(now);
+        let signed = chain
+            .sign_next(members, Some(Box::new(ownership)), head, self.settings)
+            .ok_or(CallRefusal::ValidatorsChange)?;
         check_succession(&chain.document.chain(), &chain.validators, &signed.record)
             .map_err(OwnerRefusal::from)?;
-        Ok(self.add(signed))
+        Ok(self.store_as_pending(signed))
     }
 
-    /// Activates a fork, or cancels that. An activation that no block carries yet is withdrawn.
+    /// Proposes to activate a fork, or to cancel an activation. An activation that no block carries
+    /// yet is withdrawn instead of cancelled.
     pub(crate) fn change_forks(&mut self, change: ForkChange) -> Result<ClusterEvent, CallRefusal> {
-        if change == ForkChange::Cancel
+        let cancels_proposed_activation = change == ForkChange::Cancel
             && matches!(
-                self.withdrawable(),
+                self.motion_to_withdraw(),
                 Some(ProposedChange::Fork(ForkChange::Activate(_)))
-            )
-        {
+            );
+        if cancels_proposed_activation {
             return self.change_params(ParamsChange::Withdraw);
         }
+
         let why = SeatChange::Fork { change };
-        Ok(ClusterEvent::EpochSigned {
-            epoch: self.sign_rules(&ProposedChange::Fork(change), &why)?,
-            why,
-        })
+        let epoch = self.sign_rule_change(&ProposedChange::Fork(change), &why)?;
+        Ok(ClusterEvent::EpochSigned { epoch, why })
     }
 
+    /// Proposes new values for parameters of the chain.
     pub(crate) fn set_params(
         &mut self,
         mut request: ParamsRequest,
     ) -> Result<ClusterEvent, CallRefusal> {
-        let chain = self.chain()?;
-        // An administrator in the older form could never be replaced, nor replace one.
-        let is_supported =
+        let chain = self.chain_ready_for_proposal()?;
+
+        // On a governed chain, convert the older field `permissions_administrator` into
+        // `administrators` where possible. An administrator that is set through the older field
+        // could never be replaced, and could not replace an existing one.
+        let do_validators_support_charter =
             rule_changes::lacking(self.state, chain, |versions| !versions.charter).is_empty();
-        if chain.is_governed() && (is_supported || self.state.params(chain).newest().permissions) {
+        if chain.is_governed()
+            && (do_validators_support_charter || self.state.params(chain).newest().permissions)
+        {
             request.values.administrators = request.values.administrator_changes();
         }
+
         self.change_params(ParamsChange::Set(Box::new(request)))
     }
 
-    /// Withdraws the parameters that wait for a block, or else cancels those that are scheduled.
+    /// Cancels the parameters that are scheduled. If none are, withdraws proposed parameters that
+    /// no block carries yet.
     pub(crate) fn cancel_params(&mut self) -> Result<ClusterEvent, CallRefusal> {
-        let schedule = self
-            .state
-            .params(self.chain()?)
-            .as_of(self.state.head(self.out.at.now));
-        self.change_params(match self.withdrawable() {
-            Some(ProposedChange::Params(ParamsChange::Set(_))) if schedule.next.is_none() => {
-                ParamsChange::Withdraw
-            }
-            _ => schedule.cancellation(),
-        })
+        let chain = self.chain_ready_for_proposal()?;
+        let head = self.state.head(self.out.at.now);
+        let schedule = self.state.params(chain).as_of(head);
+
+        let has_proposed_params = matches!(
+            self.motion_to_withdraw(),
+            Some(ProposedChange::Params(ParamsChange::Set(_)))
+        );
+        let change = if has_proposed_params && schedule.next.is_none() {
+            ParamsChange::Withdraw
+        } else {
+            schedule.cancellation()
+        };
+        self.change_params(change)
     }
 
     fn change_params(&mut self, change: ParamsChange) -> Result<ClusterEvent, CallRefusal> {
-        let (motion, why) = (
-            ProposedChange::Params(change.clone()),
-            SeatChange::Params { change },
-        );
-        Ok(ClusterEvent::EpochSigned {
-            epoch: self.sign_rules(&motion, &why)?,
-            why,
-        })
+        let motion = ProposedChange::Params(change.clone());
+        let why = SeatChange::Params { change };
+        let epoch = self.sign_rule_change(&motion, &why)?;
+        Ok(ClusterEvent::EpochSigned { epoch, why })
     }
 
-    fn sign_rules(
+    /// Signs a record that changes forks or parameters, or a withdrawal, and returns its number. If
+    /// the open proposal already has this motion, returns that proposal's number instead.
+    fn sign_rule_change(
         &mut self,
         motion: &ProposedChange,
-        why: &SeatChange,
+        change: &SeatChange,
     ) -> Result<Epoch, CallRefusal> {
-        if let Some(epoch) = self.repeated(motion) {
+        if let Some(epoch) = self.open_proposal_with(motion) {
             return Ok(epoch);
         }
+
         let now = self.out.at.now;
-        rule_changes::check(self.state, why, now)?;
-        let chain = self.chain()?;
-        let is_replaced = |other: &TrackedProposal<'_>| {
-            *motion == ProposedChange::WITHDRAWAL
-                || other.motion == motion
-                || matches!(
-                    (motion, other.motion),
-                    (ProposedChange::Params(_), ProposedChange::Params(_))
-                )
-        };
-        let is_due = |other: &TrackedProposal<'_>| {
-            other.fate == ProposalOutcome::Open
+        rule_changes::check(self.state, change, now)?;
+        let chain = self.chain_ready_for_proposal()?;
+
+        // The new record would void the newest proposal. Refuse if that proposal is open or about
+        // to be reissued, unless the new motion is meant to replace it.
+        let is_open_or_awaits_reissue = |proposal: &TrackedProposal<'_>| {
+            proposal.fate == ProposalOutcome::Open
                 || snapshot::observe(self.state, now, None).follow_up.is_some()
         };
-        if let Some(other) = chain
-            .proposals()
-            .next()
-            .filter(|other| other.is_alive() && !is_replaced(other) && is_due(other))
+        if let Some(newest) = chain.proposals().next()
+            && newest.is_alive()
+            && !may_replace(motion, newest.motion)
+            && is_open_or_awaits_reissue(&newest)
         {
             return Err(CallRefusal::ProposalOpen {
-                epoch: other.epoch(),
-                change: other.describe(),
+                epoch: newest.epoch(),
+                change: newest.describe(),
             });
         }
-        let signed = why
+
+        let signed = change
             .rules()
-            .and_then(|kind| chain.sign_rules(kind, self.state.head(now), self.settings));
-        Ok(self.add(signed.ok_or(CallRefusal::ValidatorsChange)?))
+            .and_then(|kind| chain.sign_rules(kind, self.state.head(now), self.settings))
+            .ok_or(CallRefusal::ValidatorsChange)?;
+        Ok(self.store_as_pending(signed))
     }
+}
+
+/// Returns whether a motion about forks or parameters, or a withdrawal, may replace an earlier one.
+fn may_replace(motion: &ProposedChange, earlier: &ProposedChange) -> bool {
+    let both_change_params = matches!(
+        (motion, earlier),
+        (ProposedChange::Params(_), ProposedChange::Params(_))
+    );
+    *motion == ProposedChange::WITHDRAWAL || earlier == motion || both_change_params
 }

@@ -1,7 +1,10 @@
-//! Signs planned records, and follows the epochs that nodes report.
+//! Signs the epoch records that the planner asks for, and follows the epochs that nodes report.
+//!
+//! A signed record is *pending* until it comes into force, or becomes *void* because no block can
+//! carry it any more. The *successor* of an epoch is the record that ended it.
 
 use axolotl_common::{
-    Approval, Epoch, Hash, Member, PublicKey, SignedRecord, owners::check_succession,
+    Approval, Epoch, Hash, Height, Member, PublicKey, SignedRecord, owners::check_succession,
     registry_api::Directive,
 };
 
@@ -9,6 +12,7 @@ use crate::{
     kernel::{
         membership::{
             Source,
+            chain::TrackedChain,
             disruption::Budget,
             proposals::{ProposalOutcome, TrackedProposal},
         },
@@ -23,24 +27,30 @@ use crate::{
     },
 };
 
-/// Whether the engine's budget fits a record with these members. If not, the record waits for it.
+/// Returns whether the disruption budget that Kubernetes has applied is strict enough for a record
+/// with these members. If not, requests a stricter budget, for which the record must wait.
 pub(crate) fn is_protected(state: &mut KernelState, members: &[Member], out: &mut Output) -> bool {
     let applied = match state.disruption.applied().cloned() {
         Some(applied) => applied,
-        // The engine takes a budget, and has none yet.
+        // This deployment uses a budget, but none has been applied yet.
         None if state.rules.takes_lease => Budget::default(),
         None => return true,
     };
+
+    // Register the members first, so that the required budget takes them into account.
     state.disruption.hold(members);
-    let wanted = budget::budget(state);
-    let fits = applied.min_available >= wanted.min_available
-        && applied.validators.is_disjoint(&wanted.others);
-    match fits {
-        true => state.disruption.give_up(),
-        // The task that keeps the budget listens to this.
-        false => out.push(Effect::NotifyStreams),
+    let required = budget::budget(state);
+
+    // The budget must keep enough validators, and must not count a node that loses its seat.
+    let is_sufficient = applied.min_available >= required.min_available
+        && applied.validators.is_disjoint(&required.others);
+    if is_sufficient {
+        state.disruption.give_up();
+    } else {
+        // This effect also wakes the task that applies the budget.
+        out.push(Effect::NotifyStreams);
     }
-    fits
+    is_sufficient
 }
 
 /// Signs planned records, and tracks them until they are in force or void.
@@ -51,73 +61,82 @@ pub(crate) struct Records<'a> {
 }
 
 impl Records<'_> {
-    /// Checks whether the pending record has come into force or become void, and whether the store lacks an epoch.
+    /// Checks whether the pending record has come into force or become void, and whether the store
+    /// lacks an epoch that validators report.
     pub(crate) fn follow_epochs(&mut self) {
         let reports = fences::reports(self.state, self.out.at.now);
-        let is_settled = self.state.membership.follow(&reports, self.out);
-        if !is_settled {
-            self.catch_up();
+        let has_pending_record_settled = self.state.membership.follow(&reports, self.out);
+        if !has_pending_record_settled {
+            self.request_missing_epoch();
         }
-        self.fetch_approvals(is_settled);
+        self.request_final_approvals(has_pending_record_settled);
     }
 
-    /// Asks for the final copy of a proposal: its block may have come before a heartbeat reported the last approval.
-    fn fetch_approvals(&mut self, is_new_epoch: bool) {
-        let Some(chain) = self
-            .state
-            .membership
-            .chain()
-            .filter(|chain| chain.is_governed())
-        else {
+    /// Asks the validators for the copy of a proposal that a block has finalised. The stored copy
+    /// may lack approvals, because the block can come before a heartbeat reports the last of them.
+    fn request_final_approvals(&mut self, has_pending_record_settled: bool) {
+        let Some(chain) = self.state.membership.chain() else {
             return;
         };
-        let found = chain
+        if !chain.is_governed() {
+            return;
+        }
+
+        let incomplete_proposal = chain
             .proposals()
             .filter(|proposal| proposal.fate == ProposalOutcome::InForce)
             .find(|proposal| {
-                proposal.lacks_owners()
-                    || (is_new_epoch && proposal.epoch() == chain.validators.epoch())
+                let has_just_taken_force =
+                    has_pending_record_settled && proposal.epoch() == chain.validators.epoch();
+                proposal.lacks_owners() || has_just_taken_force
             });
-        if let Some(epoch) = found.map(|proposal| proposal.old.epoch()) {
-            self.ask_successor(Some(epoch));
+        if let Some(ended_epoch) = incomplete_proposal.map(|proposal| proposal.old.epoch()) {
+            self.request_successor(Some(ended_epoch));
         }
     }
 
-    /// Takes the approvals of the open proposal from a validator's heartbeat.
-    pub(crate) fn approved(&mut self, reporter: &PublicKey, record: Hash, approvals: &[Approval]) {
-        let Some(chain) = self
-            .state
-            .membership
-            .chain()
-            .filter(|chain| chain.validators.contains(reporter))
-        else {
+    /// Stores the approvals of the open proposal that a validator reports in its heartbeat.
+    pub(crate) fn approved(
+        &mut self,
+        reporter: &PublicKey,
+        record_hash: Hash,
+        approvals: &[Approval],
+    ) {
+        let Some(chain) = self.state.membership.chain() else {
             return;
         };
-        let open = chain
-            .open_proposal()
-            .filter(|open| open.signed.record.hash(&chain.document.chain()) == record);
-        if let Some(epoch) = open.map(|open| open.epoch()) {
+        if !chain.validators.contains(reporter) {
+            return;
+        }
+        let Some(proposal) = chain.open_proposal() else {
+            return;
+        };
+
+        if proposal.signed.record.hash(&chain.document.chain()) == record_hash {
+            let epoch = proposal.epoch();
             self.state
                 .membership
                 .add_approvals(epoch, approvals, self.out);
         }
     }
 
-    /// Asks the validators for the next epoch, if they are beyond the one in force here.
-    fn catch_up(&mut self) {
+    /// Asks the validators for the next epoch's record, if they are ahead of the store.
+    fn request_missing_epoch(&mut self) {
         if fences::outdated(self.state, self.out.at.now).is_some() {
-            self.ask_successor(None);
+            self.request_successor(None);
         }
     }
 
-    /// Asks the validators for the record that succeeded an epoch, by default the one in force here.
-    fn ask_successor(&mut self, epoch: Option<Epoch>) {
+    /// Asks the validators for the record that ended `epoch`, which defaults to the store's epoch
+    /// in force. Does nothing if they were asked a moment ago.
+    fn request_successor(&mut self, epoch: Option<Epoch>) {
         let now = self.out.at.now;
-        let Some(set) = self.state.membership.ask_successor(now) else {
+        let Some(validators) = self.state.membership.ask_successor(now) else {
             return;
         };
-        let epoch = epoch.unwrap_or(set.epoch());
-        for member in set.members() {
+
+        let epoch = epoch.unwrap_or(validators.epoch());
+        for member in validators.members() {
             if let Some(label) = self.state.nodes.labels().get(&member.public_key).cloned() {
                 self.state
                     .nodes
@@ -127,71 +146,91 @@ impl Records<'_> {
         self.out.push(Effect::NotifyStreams);
     }
 
-    /// Handles a validator's answer to that question.
-    pub(crate) fn succeeded(&mut self, key: PublicKey, signed: SignedRecord) {
-        if self.state.membership.has_or_gets_seat(&key) {
+    /// Handles the record that a node sends in answer to [`Directive::Successor`].
+    pub(crate) fn succeeded(&mut self, sender: PublicKey, signed: SignedRecord) {
+        if self.state.membership.has_or_gets_seat(&sender) {
             self.state
                 .membership
                 .add_approvals(signed.record.number, &signed.approvals, self.out);
         }
-        if self.state.membership.learn(key, signed, self.out) {
-            self.catch_up();
+
+        // The store may be several epochs behind, so ask for the next one right away.
+        let has_taken_force = self.state.membership.learn(sender, signed, self.out);
+        if has_taken_force {
+            self.request_missing_epoch();
         }
     }
 
-    /// Signs a record with these members, unless the pending one names them. See
-    /// [`Chain::sign_rules`](crate::kernel::membership::chain::Chain::sign_rules) for one that changes forks or parameters.
-    pub(crate) fn propose(&mut self, members: Vec<Member>, why: SeatChange) {
+    /// Signs a record with these members, unless the pending record already names them.
+    ///
+    /// `members` is ignored if `change` repeats a proposal, or changes forks or parameters. For the
+    /// latter see [`TrackedChain::sign_rules`].
+    pub(crate) fn propose(&mut self, members: Vec<Member>, change: SeatChange) {
         let now = self.out.at.now;
-        // Earlier actions of the plan may have taken longer than the lease lasts.
-        if self.state.lapsed(now).is_some() {
+
+        // Check the lease again: it may have expired during earlier actions of the same plan.
+        if !self.state.holds_lease(now) {
             return;
         }
         let head = self.state.head(now);
         let Some(chain) = self.state.membership.chain() else {
             return;
         };
-        let signed = match why.rules() {
-            // A follow-up must not supersede what the operator has signed since the plan was made.
-            Some(_) if chain.pending.is_some() => None,
-            Some(kind) => chain.sign_rules(kind, head, self.settings),
-            None if let SeatChange::Reissued { voided } = why => {
-                let (state, observed) = (&*self.state, &snapshot::observe(self.state, now, None));
-                // The operator may have withdrawn it since the plan was made.
-                let voided = chain.proposal(voided).filter(TrackedProposal::is_alive);
-                let again = voided.and_then(|voided| {
-                    Roster {
-                        state,
-                        chain,
-                        observed,
-                    }
-                    .again(&voided)
-                    .ok()
-                });
-                again.and_then(|(members, owned)| {
-                    chain.sign_next(members, Some(Box::new(owned)), head, self.settings)
-                })
+
+        let signed = if let Some(kind) = change.rules() {
+            // The planner changes rules only to follow up on an earlier proposal. That must not
+            // supersede a record that the operator has had signed since the plan was made.
+            if chain.pending.is_some() {
+                return;
             }
-            None => {
-                let ownership = self
-                    .state
-                    .endorsements
-                    .successor(&chain.validators, &members);
-                chain.sign_next(members, ownership, head, self.settings)
-            }
+            chain.sign_rules(kind, head, self.settings)
+        } else if let SeatChange::Reissued { voided } = change {
+            self.sign_reissued_proposal(chain, voided, head)
+        } else {
+            let ownership = self
+                .state
+                .endorsements
+                .successor(&chain.validators, &members);
+            chain.sign_next(members, ownership, head, self.settings)
         };
         let Some(signed) = signed else {
             return;
         };
-        // An owner may have revoked the newcomer since the plan was made.
+
+        // Check the record again: an owner may have revoked the new member since the plan was made.
         if let Err(fault) =
             check_succession(&chain.document.chain(), &chain.validators, &signed.record)
         {
             tracing::warn!(%fault, "a planned change of the validators is dropped");
             return;
         }
+
         let epoch = signed.record.number;
         self.state.membership.add(signed, Source::Planner, self.out);
-        self.out.event(&ClusterEvent::EpochSigned { epoch, why });
+        self.out
+            .event(&ClusterEvent::EpochSigned { epoch, why: change });
+    }
+
+    /// Signs a new record for a change of the owners whose record `voided` was displaced by another
+    /// one. Returns `None` if the change can no longer be made.
+    fn sign_reissued_proposal(
+        &self,
+        chain: &TrackedChain,
+        voided: Epoch,
+        head: Height,
+    ) -> Option<SignedRecord> {
+        let state = &*self.state;
+        let observed = snapshot::observe(state, self.out.at.now, None);
+
+        // The operator may have withdrawn the proposal since the plan was made.
+        let proposal = chain.proposal(voided).filter(TrackedProposal::is_alive)?;
+
+        let roster = Roster {
+            state,
+            chain,
+            observed: &observed,
+        };
+        let (members, ownership) = roster.again(&proposal).ok()?;
+        chain.sign_next(members, Some(Box::new(ownership)), head, self.settings)
     }
 }

@@ -1,6 +1,8 @@
-//! What the registry does for a validator that it refuses: it shows the frontier, and notes the call.
+//! Handles present and former validators whose calls the registry refuses.
 //!
-//! The answer does not depend on why the node was refused, so no new reason can withhold the proofs.
+//! The registry notes that such a node is running, and still gives it the proofs of the frontier,
+//! from which the node learns that it must not vote. The answer does not depend on why the node was
+//! refused, so a new kind of refusal cannot withhold the proofs by accident.
 
 use axolotl_common::{
     Epoch,
@@ -17,7 +19,7 @@ use crate::{
     },
 };
 
-/// Notes the outcome of a registration or heartbeat of a node in `epoch`.
+/// Notes whether a registration or heartbeat was refused. `epoch` is the one that the node reports.
 pub(crate) fn note_outcome(
     state: &mut KernelState,
     now: Now,
@@ -27,7 +29,7 @@ pub(crate) fn note_outcome(
 ) {
     match (error, epoch) {
         (None, _) => state.refused_validators.note_accepted(&signed.key),
-        // Anybody can cause this refusal, with a copy of an accepted request.
+        // A replay says nothing about the node: anybody can resend a request that was accepted.
         (Some(CallError::Refused(CallRefusal::Replay { .. })), _) => {}
         (Some(_), Some(epoch)) if state.membership.has_named(&signed.key) => {
             state
@@ -38,7 +40,7 @@ pub(crate) fn note_outcome(
     }
 }
 
-/// Handles `POST /frontier`.
+/// Handles `POST /frontier`: returns the proofs of how far the chain has come.
 ///
 /// # Errors
 /// When the key has never had a seat, or asks too often.
@@ -52,10 +54,10 @@ pub(crate) fn show_frontier(
     let key = &signed.key;
     let chain = state.membership.chain().ok_or(CallRefusal::UnknownKey)?;
 
-    // The store may be too old to know a validator of the archive's epoch.
-    let later_archive = state.archives.ahead_of(chain);
-    let had_seat =
-        chain.has_named(key) || later_archive.is_some_and(|end| end.validators.contains(key));
+    // Accept the validators of the archive's epoch too: the store may be too old to know them.
+    let archive_ahead_of_store = state.archives.ahead_of(chain);
+    let had_seat = chain.has_named(key)
+        || archive_ahead_of_store.is_some_and(|end| end.validators.contains(key));
     if !had_seat || mutant!(RefusedShownNothing) {
         return Err(CallRefusal::UnknownKey);
     }
@@ -67,13 +69,18 @@ pub(crate) fn show_frontier(
         return Err(CallRefusal::TooMany);
     }
 
+    // A hold is a signed order not to vote, for a validator whose epoch has ended although it could
+    // not verify any proof of that.
     let chain_id = chain.document.chain().id.0;
-    let hold = request
-        .process
-        .filter(|_| frontier::holds(state, request.epoch))
-        .map(|process| settings.refusal_proof(&hold_sign_bytes(chain_id, key, &process)));
+    let hold = match request.process {
+        Some(process) if frontier::holds(state, request.epoch) => {
+            Some(settings.refusal_proof(&hold_sign_bytes(chain_id, key, &process)))
+        }
+        _ => None,
+    };
 
-    // A barred node learns that its epochs have ended, but not how the chain went on.
+    // Only a node with a seat gets the highest certificate. A barred node may learn that its own
+    // epochs have ended, but not how the chain has continued.
     let has_seat = state.membership.has_or_gets_seat(key);
     let certificate = state.certified().filter(|_| has_seat);
 

@@ -1,4 +1,5 @@
-//! Calls of nodes: registration, heartbeats, reports; and the forming of the genesis.
+//! Handles the registrations and heartbeats of nodes, and forms the genesis once enough nodes have
+//! registered.
 
 use axolotl_common::{
     Member, NodeId, PublicKey,
@@ -15,7 +16,7 @@ use axolotl_common::{
 use super::{
     heartbeats, misconduct,
     records::Records,
-    registration::{self, Caller},
+    registration::{self, Caller, Registered},
 };
 use crate::{
     kernel::{
@@ -33,7 +34,7 @@ use crate::{
     },
 };
 
-/// Handles calls of nodes.
+/// Handles the registrations and heartbeats of nodes.
 pub(crate) struct Registrar<'a> {
     pub(crate) state: &'a mut KernelState,
     pub(crate) settings: &'a CoreSettings,
@@ -41,6 +42,7 @@ pub(crate) struct Registrar<'a> {
 }
 
 impl Registrar<'_> {
+    /// Handles `POST /register`. `token` names the token that the signer has proven to have.
     pub(crate) fn register(
         &mut self,
         signed: Signed,
@@ -48,42 +50,27 @@ impl Registrar<'_> {
         request: &RegisterRequest,
     ) -> Result<RegisterResponse, CallError> {
         let Moment { now, wall_ms } = self.out.at;
-        // Checked before the request counter, which belongs to the process that has the key.
+
+        // Refuse a second process with this key before checking the request counter. Otherwise it
+        // could advance the counter, and the first process's requests would look like replays.
         if let Some(refusal) = registration::other_process(self.state, now, &signed.key, request) {
             return Err(self.refuse_process(refusal, &signed.key, request));
         }
-        let known = self.state.nodes.by_key(&signed.key);
-        // The counter belongs to the incarnation: the first call of a new one starts it from scratch.
-        let is_new = known.is_some_and(|node| request.incarnation > node.record.incarnation);
-        let grant = token.and_then(|token| self.state.tokens.grant(token, &signed.key, wall_ms));
-        let is_approved = self.state.rules.approved_keys.contains(&signed.key);
-        let is_trusted = match grant {
-            Some(Grant::Validate | Grant::Instance(_)) => true,
-            Some(Grant::Connect) => is_approved || known.is_some(),
-            None => known.is_some(),
-        };
-        // A restarted registry reports nodes again that come back to it.
-        let heard = known.filter(|node| node.live.heard.is_some());
-        let starts = heard.map(|node| node.record.incarnation) != Some(request.incarnation);
-        if known.is_none() {
-            let is_own = matches!(grant, Some(Grant::Instance(_)))
-                || self.state.membership.has_named(&signed.key)
-                || self.state.founders.contains(&signed.key)
-                || self.state.endorsements.endorsed.contains_key(&signed.key);
-            self.state.nodes.count_unknown(now, is_own)?;
-        } else if !is_new {
-            self.state.nodes.count(now, &signed.key, signed.counter)?;
-        }
+
         let caller = Caller {
             key: signed.key,
             counter: signed.counter,
-            grant,
+            grant: token.and_then(|token| self.state.tokens.grant(token, &signed.key, wall_ms)),
             wall_ms,
         };
-        let registered = match registration::register(self.state, now, &caller, request) {
-            Ok(registered) => registered,
+        self.check_replay_and_rate(&caller, request)?;
+
+        let registration = match registration::register(self.state, now, &caller, request) {
+            Ok(registration) => registration,
             Err(refusal) => {
+                // The node has a chain that this store lacks, so no second genesis may be formed.
                 if let CallRefusal::StoreLost { genesis } = refusal {
+                    let is_trusted = self.is_trusted_before_genesis(&caller);
                     self.state
                         .membership
                         .note_foreign(genesis, is_trusted, &signed.key, self.out);
@@ -91,41 +78,104 @@ impl Registrar<'_> {
                 return Err(refusal.into());
             }
         };
-        let label = registered.record.label.clone();
-        // A runtime that is busy reports the start of a stopped validator later than the validator itself.
-        let instance = registered.record.instance.as_ref();
-        let managed = instance.and_then(|instance| self.state.fleet.managed().get(instance));
-        let was_stopped = managed.is_some_and(|managed| managed.record.stopped.is_some());
-        if was_stopped && self.state.membership.has_or_gets_seat(&signed.key) {
-            self.state.fleet.hands_off(now, START_GRACE);
-        }
-        if let Some(token) = token.filter(|_| caller.grant == Some(Grant::Validate)) {
+
+        self.pause_replacements_if_restarted(&registration.record);
+        if let Some(token) = token
+            && caller.grant == Some(Grant::Validate)
+        {
             self.state.tokens.redeem(token, signed.key, self.out);
         }
-        if registered.news {
-            let mut records = vec![registered.record.clone()];
-            records.extend(registered.superseded.clone());
+
+        // Announce each incarnation once. After the registry restarts, every node that comes back
+        // is announced again.
+        let is_already_announced = self.state.nodes.by_key(&signed.key).is_some_and(|node| {
+            node.live.heard.is_some() && node.record.incarnation == request.incarnation
+        });
+
+        let Registered {
+            record,
+            superseded,
+            welcome: label_origin,
+            news: has_record_changed,
+        } = registration;
+        let label = record.label.clone();
+        if has_record_changed {
+            let mut records = vec![record.clone()];
+            records.extend(superseded.clone());
             self.out.persist(Write::Nodes(records));
         }
-        if let Some(superseded) = registered.superseded {
+        if let Some(superseded) = superseded {
             self.state.nodes.apply_record(superseded, None);
         }
-        self.state.nodes.apply_record(registered.record, Some(now));
-        if starts {
+        self.state.nodes.apply_record(record, Some(now));
+
+        if !is_already_announced {
             self.out.event(&ClusterEvent::Registered {
                 node: label.clone(),
                 incarnation: request.incarnation,
-                welcome: registered.welcome.clone(),
+                welcome: label_origin.clone(),
             });
         }
+
         self.form_if_ready()?;
-        if registered.news {
+        if has_record_changed {
             self.out.push(Effect::NotifyStreams);
         }
-        self.register_response(&label, &registered.welcome, request)
+        self.register_response(&label, &label_origin, request)
     }
 
-    /// Returns the signed refusal of a process whose key another one has.
+    /// Checks a registration against replay, and against the rate limit that applies to its key.
+    fn check_replay_and_rate(
+        &mut self,
+        caller: &Caller,
+        request: &RegisterRequest,
+    ) -> Result<(), CallRefusal> {
+        let now = self.out.at.now;
+        let key = &caller.key;
+
+        let Some(node) = self.state.nodes.by_key(key) else {
+            let is_expected = matches!(caller.grant, Some(Grant::Instance(_)))
+                || self.state.membership.has_named(key)
+                || self.state.founders.contains(key)
+                || self.state.endorsements.endorsed.contains_key(key);
+            return self.state.nodes.count_unknown(now, is_expected);
+        };
+
+        // Each incarnation has its own request counter, so its first call cannot be a replay.
+        if request.incarnation > node.record.incarnation {
+            return Ok(());
+        }
+        self.state.nodes.count(now, key, caller.counter)
+    }
+
+    /// Returns whether a store without a genesis may durably record a caller's report that a chain
+    /// exists. The join token alone is not enough for that.
+    fn is_trusted_before_genesis(&self, caller: &Caller) -> bool {
+        let is_registered = self.state.nodes.by_key(&caller.key).is_some();
+        match caller.grant {
+            Some(Grant::Validate | Grant::Instance(_)) => true,
+            Some(Grant::Connect) => {
+                is_registered || self.state.rules.approved_keys.contains(&caller.key)
+            }
+            None => is_registered,
+        }
+    }
+
+    /// Starts the grace period without replacements, if a validator registers that is on record as
+    /// stopped. A busy runtime may report that start only after the validator has registered.
+    fn pause_replacements_if_restarted(&mut self, record: &NodeRecord) {
+        let was_stopped = record
+            .instance
+            .as_ref()
+            .and_then(|instance| self.state.fleet.managed().get(instance))
+            .is_some_and(|managed| managed.record.stopped.is_some());
+        if was_stopped && self.state.membership.has_or_gets_seat(&record.public_key) {
+            self.state.fleet.hands_off(self.out.at.now, START_GRACE);
+        }
+    }
+
+    /// Returns the error for a process whose key another process is using. Once the chain exists,
+    /// the refusal is signed, so that the node can verify it.
     fn refuse_process(
         &mut self,
         refusal: CallRefusal,
@@ -139,6 +189,7 @@ impl Registrar<'_> {
         let Some(chain) = self.state.membership.chain() else {
             return refusal.into();
         };
+
         let chain_id = chain.document.chain().id.0;
         let notice = refusal_sign_bytes(chain_id, key, &request.process);
         CallError::OtherProcess {
@@ -147,26 +198,30 @@ impl Registrar<'_> {
         }
     }
 
+    /// Builds the answer to an accepted registration.
     fn register_response(
         &self,
         label: &NodeId,
         welcome: &LabelOrigin,
         request: &RegisterRequest,
     ) -> Result<RegisterResponse, CallError> {
-        let node = self
-            .state
+        let state = &*self.state;
+        let node = state
             .nodes
             .all()
             .get(label)
             .ok_or(CallRefusal::UnknownKey)?;
-        let waiting_for = forming::waiting_for(self.state);
-        let is_approved = self.state.may_validate(&node.record);
+        let key = &node.record.public_key;
+        let chain = state.membership.chain();
+
+        let waiting_for = forming::waiting_for(state);
+        let is_approved = state.may_validate(&node.record);
         let message = match waiting_for {
             _ if !is_approved && node.record.observer => format!(
                 "{welcome}; gateways and Prometheus use this node once an operator approves it: axolotl nodes approve \
                  {label}"
             ),
-            _ if !is_approved && self.state.membership.ownership().is_some() => format!(
+            _ if !is_approved && state.membership.ownership().is_some() => format!(
                 "{welcome}; this node may become a validator once an owner endorses it: axolotl owner endorse"
             ),
             _ if !is_approved => format!(
@@ -176,29 +231,35 @@ impl Registrar<'_> {
             1 => format!("{welcome}; waiting for 1 more node"),
             k => format!("{welcome}; waiting for {k} more nodes"),
         };
-        let chain = self.state.membership.chain();
-        let (state, key) = (&*self.state, &node.record.public_key);
-        let is_held = request
+
+        // A node of release 0.5 sends no epoch, and checks only certificates that it has signed.
+        let certificate_signed_by_node = match chain {
+            Some(chain) if request.epoch.is_none() => state.certificates.signed_by(chain, key),
+            _ => None,
+        };
+        let certificate = certificate_signed_by_node.or(state.certified());
+
+        let proofs = request
             .epoch
-            .is_some_and(|epoch| frontier::holds(state, epoch));
-        let own = chain
-            .filter(|_| request.epoch.is_none())
-            .and_then(|chain| state.certificates.signed_by(chain, key));
+            .map(|epoch| frontier::proofs_for(state, key, epoch))
+            .unwrap_or_default();
+
+        // A hold is a signed order not to vote, for a validator whose epoch has ended although it
+        // could not verify any proof of that.
+        let hold = match (chain, request.epoch) {
+            (Some(chain), Some(epoch)) if frontier::holds(state, epoch) => {
+                let notice = hold_sign_bytes(chain.document.chain().id.0, key, &request.process);
+                Some(self.settings.refusal_proof(&notice))
+            }
+            _ => None,
+        };
+
         Ok(RegisterResponse {
             node_id: label.clone(),
-            role: self.state.role(&node.record),
-            certificate: own.or(state.certified()).cloned().map(Box::new),
-            proofs: request
-                .epoch
-                .map(|epoch| frontier::proofs_for(state, key, epoch))
-                .unwrap_or_default(),
-            hold: chain.filter(|_| is_held).map(|chain| {
-                self.settings.refusal_proof(&hold_sign_bytes(
-                    chain.document.chain().id.0,
-                    key,
-                    &request.process,
-                ))
-            }),
+            role: state.role(&node.record),
+            certificate: certificate.cloned().map(Box::new),
+            proofs,
+            hold,
             reads_archive: state.archives.is_awaited(self.out.at.now),
             genesis: chain.map(|chain| chain.document.value().clone()),
             genesis_hash: chain
@@ -207,130 +268,156 @@ impl Registrar<'_> {
             waiting_for,
             message,
             authority_key: self.settings.authority.public(),
-            heartbeat_interval_ms: self.state.rules.timings.heartbeat_interval.as_millis() as u64,
+            heartbeat_interval_ms: state.rules.timings.heartbeat_interval.as_millis() as u64,
             epoch: chain
                 .map(|chain| chain.validators.epoch())
                 .unwrap_or_default(),
         })
     }
 
-    /// Builds the genesis once enough nodes have registered.
+    /// Builds, signs and stores the genesis, if enough nodes have registered.
     pub(crate) fn form_if_ready(&mut self) -> Result<(), GenesisError> {
-        if self.state.lapsed(self.out.at.now).is_some() {
+        if !self.state.holds_lease(self.out.at.now) {
             return Ok(());
         }
         let Some(validators) = forming::validators(self.state) else {
             return Ok(());
         };
-        let labels = validators.iter().map(|m| m.node_id.clone()).collect();
-        let authority = &self.settings.authority;
-        let seconds = self.out.at.wall_ms / 1_000;
-        let knows_short_form = |member: &Member| {
+
+        // Compact storage and short signatures both came with release 0.6. A validator of an
+        // earlier release would refuse a genesis that uses either.
+        let supports_short_form = |member: &Member| {
             let node = self.state.nodes.by_key(&member.public_key);
             node.is_some_and(|node| node.record.versions.params >= SHORT_FORM_VERSION)
         };
         let mut template = self.settings.genesis.clone();
-        // Both came with release 0.6, and an earlier one would refuse the genesis.
-        if validators.iter().all(knows_short_form) {
+        if validators.iter().all(supports_short_form) {
             template = template.preferring_compact_storage();
             if self.settings.founds_short() {
                 template = template.preferring_short_signatures();
             }
         }
-        let document = template.build_genesis(&validators, &authority.public(), seconds)?;
+
+        let authority = &self.settings.authority;
+        let unix_seconds = self.out.at.wall_ms / 1_000;
+        let document = template.build_genesis(&validators, &authority.public(), unix_seconds)?;
+
         let chain = document.chain();
         let record = document.first_epoch_record();
         let form = SignatureForm::short_if(document.axolotl().short_signatures);
         let signature = authority.sign(&record.signable(&chain).bytes(form));
-        let record = record.with_signature(signature);
-        self.state.membership.form(document, record, self.out);
+        let signed_record = record.with_signature(signature);
+
+        self.state
+            .membership
+            .form(document, signed_record, self.out);
         self.out.event(&ClusterEvent::GenesisFormed {
             chain_id: chain.id,
             genesis: chain.genesis,
-            validators: labels,
+            validators: validators
+                .iter()
+                .map(|member| member.node_id.clone())
+                .collect(),
         });
         self.out.push(Effect::NotifyStreams);
         Ok(())
     }
 
+    /// Handles `POST /health`: records a heartbeat, and acts on the reports in it.
     pub(crate) fn heartbeat(
         &mut self,
         signed: Signed,
-        mut beat: Heartbeat,
+        mut heartbeat: Heartbeat,
     ) -> Result<HealthResponse, CallError> {
         let at = self.out.at;
         self.state
             .nodes
             .count(at.now, &signed.key, signed.counter)?;
-        let label = beat.node_id.clone();
-        if beat.evidence.len() > MAX_MEMBERS {
+        if heartbeat.evidence.len() > MAX_MEMBERS {
             let fault = RequestFieldFault::TooMany { max: MAX_MEMBERS };
             let field = "evidence";
             return Err(CallRefusal::Invalid { field, fault }.into());
         }
-        let evidence = std::mem::take(&mut beat.evidence);
-        let approvals = beat
+
+        // The heartbeat stays in memory until the next one. Take out the parts that are handled
+        // only once, below.
+        let evidence = std::mem::take(&mut heartbeat.evidence);
+        let proposal_approvals = heartbeat
             .proposal
             .as_mut()
             .map(|report| (report.record, std::mem::take(&mut report.approvals)));
+        let certificate = heartbeat.certificate.take().map(|boxed| *boxed);
+        let epoch_ends = std::mem::take(&mut heartbeat.epoch_ends);
+        let past_halt = heartbeat.past_halt.take();
+
+        let label = heartbeat.node_id.clone();
+        let is_archive = heartbeat.archive;
         let had_lost_data = self
             .state
             .nodes
             .by_key(&signed.key)
             .is_some_and(Node::has_lost_data);
-        let certificate = beat.certificate.take().map(|boxed| *boxed);
-        let ends = std::mem::take(&mut beat.epoch_ends);
-        let past_halt = beat.past_halt.take();
-        let (data_lost, archive) = (beat.data_lost, beat.archive);
-        heartbeats::heartbeat(self.state, at.now, at.wall_ms, &signed.key, beat)?;
-        let record = self
-            .state
-            .nodes
-            .by_key(&signed.key)
-            .map(|node| &node.record);
-        if let Some(record) = record.filter(|record| self.state.is_trusted(record)) {
+        let has_just_lost_data = heartbeat.data_lost && !had_lost_data;
+
+        heartbeats::heartbeat(self.state, at.now, at.wall_ms, &signed.key, heartbeat)?;
+
+        // Anybody with the join token can run an untrusted node, so these reports count only from
+        // trusted ones.
+        if let Some(Node { record, .. }) = self.state.nodes.by_key(&signed.key)
+            && self.state.is_trusted(record)
+        {
             if let Some(chain) = self.state.membership.chain() {
-                self.state
-                    .certificates
-                    .heartbeat(chain, signed.key, certificate, ends, self.out);
+                self.state.certificates.heartbeat(
+                    chain,
+                    signed.key,
+                    certificate,
+                    epoch_ends,
+                    self.out,
+                );
             }
             if let Some(halt) = past_halt {
                 self.state.progress.note_past(&halt, self.out);
             }
-            if data_lost && !had_lost_data {
+            if has_just_lost_data {
                 self.out.event(&ClusterEvent::DataLost {
                     node: label.clone(),
                 });
             }
-            if record.archive != archive {
+            if record.archive != is_archive {
                 let record = NodeRecord {
-                    archive,
+                    archive: is_archive,
                     ..record.clone()
                 };
                 self.state.nodes.put(record, self.out);
             }
         }
+
+        // Evidence of equivocation carries its own proof, so it is accepted from any node.
         misconduct::accuse(self.state, &label, evidence, self.out);
         self.out.push(Effect::Count(Count::Heartbeat));
+
         let mut records = Records {
             state: self.state,
             settings: self.settings,
             out: self.out,
         };
-        if let Some((record, approvals)) = approvals {
-            records.approved(&signed.key, record, &approvals);
+        if let Some((record_hash, approvals)) = proposal_approvals {
+            records.approved(&signed.key, record_hash, &approvals);
         }
         records.follow_epochs();
         if let Some(chain) = self.state.membership.chain() {
             self.state.certificates.review(chain);
         }
-        // The plan may be waiting for this report.
+
+        // The planner may be waiting for something that this heartbeat reports.
         self.out.push(Effect::Replan);
-        self.health(&label, true)
+        self.health_response(&label, true)
     }
 
-    /// Returns a node's health; counts as a heartbeat when the node signed the call. An unsigned one may come from any web
-    /// page, which could keep a dead node healthy.
+    /// Handles `GET /health`: returns a node's health.
+    ///
+    /// The call counts as a heartbeat only if the node signed it. Any web page can cause an
+    /// unsigned call, and could otherwise keep a dead node healthy.
     pub(crate) fn bare_heartbeat(
         &mut self,
         signed: Option<Signed>,
@@ -345,11 +432,15 @@ impl Registrar<'_> {
             self.state.nodes.speaks_for(&signed.key, label)?;
             self.state.nodes.touch(at.now, at.wall_ms, label);
         }
-        self.health(label, is_signed)
+        self.health_response(label, is_signed)
     }
 
-    fn health(&self, label: &NodeId, counted: bool) -> Result<HealthResponse, CallError> {
-        let health = discovery::health(self.state, self.out.at.now, label, counted);
+    fn health_response(
+        &self,
+        label: &NodeId,
+        counted_as_heartbeat: bool,
+    ) -> Result<HealthResponse, CallError> {
+        let health = discovery::health(self.state, self.out.at.now, label, counted_as_heartbeat);
         Ok(health.ok_or(CallRefusal::UnknownKey)?)
     }
 }

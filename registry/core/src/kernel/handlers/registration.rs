@@ -1,33 +1,38 @@
-//! Registration: who is admitted, and under which label.
+//! Decides whether a registering node is admitted, and under which label.
+//!
+//! A *stranger* is a node that may not become a validator. Anybody with the join token can run
+//! strangers, so their number is limited.
 //!
 //! | key | label | answer |
 //! |---|---|---|
 //! | barred | any | refused |
-//! | known, but removed or no longer endorsed | any | needs a token or an endorsement again, and a free place, unless it is approved |
-//! | known, same volume, incarnation not lower | any | welcome back, under its own label |
+//! | known, but removed or no longer endorsed | any | needs a token or an endorsement again, and room for a stranger, unless it is approved |
+//! | known, same volume, incarnation not lower | any | admitted under its own label |
 //! | known, other volume or lower incarnation | any | refused |
-//! | known, while another process lives, or was started no less often | any | refused, signed |
-//! | unknown, without a token | any | refused, unless an owner vouches for it or registration is open |
-//! | unknown to this store, in a record | any | its label in the record |
+//! | known, but another process with it is alive, or has an incarnation that is not lower | any | refused, with a signed proof |
+//! | unknown, without a token | any | refused, unless an owner has endorsed it or registration is open |
+//! | unknown to this store, but in an epoch record | any | its label in that record |
 //! | unknown | none requested | `node{max+1}` |
 //! | unknown | free | as requested |
 //! | unknown | of another key that is alive | refused |
 //! | unknown | taken or reserved otherwise | `node{max+1}` |
 //!
-//! A token of an instance stands for the instance's label. When another key has that label and is not alive, the
-//! instance's volume is new: the node becomes `node{max+1}`, and the old key is superseded.
+//! A node with the token of a managed instance gets the instance's label. If another key has that
+//! label and is not alive, the instance has a new volume: the node becomes `node{max+1}`, and the
+//! old key is superseded.
 
 use std::time::Duration;
 
 use axolotl_common::{
     NodeId, PublicKey,
     registry_api::{NodeState, RegisterRequest, Role},
+    sim_assert,
 };
 
 use crate::{
     MAX_ADDRESS_LEN, MAX_ADDRESSES, MAX_NODE_NUMBER, MAX_NODES_KNOWN, MAX_NUMBER_STEP,
     MAX_STRANGERS, MAX_VERSION_LEN, Now,
-    kernel::{nodes::Node, observe::access, state::KernelState},
+    kernel::{observe::access, state::KernelState},
     types::{
         node::{NodeRecord, parse_address},
         refusal::{CallRefusal, LabelOrigin, RequestFieldFault},
@@ -35,42 +40,44 @@ use crate::{
     },
 };
 
-/// A process whose stream is open counts as alive for this long after its last heartbeat. Shorter than the
-/// time for which a refused process waits, so that a restart is admitted.
-const TAKEN_FOR_ALIVE: Duration = Duration::from_secs(10);
+/// How long after its last heartbeat a process with an open control stream counts as alive. A
+/// refused process keeps trying for longer than this, so a node that has restarted is admitted.
+const PROCESS_ALIVE_TTL: Duration = Duration::from_secs(10);
 
-/// Most records of nodes that may not become validators, removed ones included. Those stay on record, so that they stay out,
-/// and must leave room for validators.
+/// Limit on the records of strangers, including removed ones. A removed stranger stays on record so
+/// that it remains excluded, and such records must leave room for validators.
 const MAX_STRANGER_RECORDS: usize = MAX_NODES_KNOWN - MAX_STRANGERS;
 
-/// A valid registration, ready to be stored.
+/// An accepted registration, ready to be stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Registered {
     /// The node's new record.
     pub record: NodeRecord,
-    /// The record of the key that this node supersedes.
+    /// The updated record of the key that this node supersedes.
     pub superseded: Option<NodeRecord>,
     /// How the label was chosen, for the answer.
     pub welcome: LabelOrigin,
-    /// Whether something changed that other nodes should know.
+    /// Whether the record is new or has changed, so that it must be stored and sent to other nodes.
     pub news: bool,
 }
 
-/// What is known about the caller besides the body of the request.
+/// What is known about a registering node besides the body of its request.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
-    /// Key of the signer.
+    /// The key that signed the request.
     pub key: PublicKey,
-    /// Request counter.
+    /// The request counter.
     pub counter: u64,
     /// What the caller's token allows.
     pub grant: Option<Grant>,
-    /// Wall clock, milliseconds since 1970.
+    /// The time of the request, in milliseconds since 1970.
     pub wall_ms: u64,
 }
 
-/// Judges a registration with a valid signature, of the only process that has the key, see
-/// [`other_process`]; changes nothing.
+/// Decides on a registration, without changing the state.
+///
+/// The request's signature must be valid, and [`other_process`] must have found no other process
+/// with the same key.
 ///
 /// # Errors
 /// See [`CallRefusal`].
@@ -81,15 +88,46 @@ pub(crate) fn register(
     request: &RegisterRequest,
 ) -> Result<Registered, CallRefusal> {
     check_request(request)?;
-    let known = state.nodes.by_key(&caller.key);
     check_chain(state, request)?;
     if access::is_barred(state, &caller.key) {
         return Err(CallRefusal::Barred);
     }
-    let is_known = known.map_or(state.membership.has_named(&caller.key), |node| {
-        !state.has_lost_admission(&node.record)
-    });
-    let mut record = NodeRecord {
+
+    let old_record = state.nodes.by_key(&caller.key).map(|node| &node.record);
+    let mut record = unlabelled_record(caller, request, old_record);
+    let grant = caller.grant.as_ref();
+
+    // Unless registration is open, a node needs an earlier admission, a token or an endorsement.
+    let is_still_admitted = match old_record {
+        Some(old) => !state.has_lost_admission(old),
+        None => state.membership.has_named(&caller.key),
+    };
+    let is_endorsed = state.is_endorsed(&record.as_member());
+    let has_token_or_needs_none = grant.is_some() || state.rules.open_registration;
+    if !is_still_admitted && !is_endorsed && !has_token_or_needs_none {
+        return Err(CallRefusal::JoinToken);
+    }
+
+    // Remember if only an endorsement admitted the node, so that it loses access when the
+    // endorsement is revoked.
+    let needed_endorsement = old_record.is_some_and(|old| old.needs_endorsement);
+    record.needs_endorsement = !has_token_or_needs_none && (is_endorsed || needed_endorsement);
+
+    let registration = match old_record {
+        Some(old) => admit_known_key(state, now, record, old, request, grant)?,
+        None => admit_new_key(state, now, record, request, grant)?,
+    };
+    check_single_leader(state, &registration)?;
+    Ok(registration)
+}
+
+/// Builds a node's record from its request. The label and the number are placeholders.
+fn unlabelled_record(
+    caller: &Caller,
+    request: &RegisterRequest,
+    old_record: Option<&NodeRecord>,
+) -> NodeRecord {
+    NodeRecord {
         label: NodeId::numbered(0),
         number: 0,
         public_key: caller.key,
@@ -114,77 +152,77 @@ pub(crate) fn register(
         },
         leaving: None,
         needs_endorsement: false,
-        requested_label: known.and_then(|node| node.record.requested_label.clone()),
-        archive: known.is_some_and(|node| node.record.archive),
-        full_copy: known.is_some_and(|node| node.record.full_copy),
-        full_copy_bytes: known.map_or(0, |node| node.record.full_copy_bytes),
-        growth: known.and_then(|node| node.record.growth),
-    };
-    let is_endorsed = state.is_endorsed(&record.as_member());
-    let is_admitted = is_known || caller.grant.is_some() || is_endorsed;
-    record.needs_endorsement = caller.grant.is_none()
-        && !state.rules.open_registration
-        && (is_endorsed || known.is_some_and(|node| node.record.needs_endorsement));
-    if !is_admitted && !state.rules.open_registration {
-        return Err(CallRefusal::JoinToken);
+        requested_label: old_record.and_then(|old| old.requested_label.clone()),
+        archive: old_record.is_some_and(|old| old.archive),
+        full_copy: old_record.is_some_and(|old| old.full_copy),
+        full_copy_bytes: old_record.map_or(0, |old| old.full_copy_bytes),
+        growth: old_record.and_then(|old| old.growth),
     }
-    let registered = match known {
-        Some(node) => {
-            let old = &node.record;
-            if old.volume_id != request.volume_id {
-                return Err(CallRefusal::OtherVolume);
-            }
-            if request.incarnation < old.incarnation {
-                return Err(CallRefusal::Incarnation {
-                    got: request.incarnation,
-                    known: old.incarnation,
-                });
-            }
-            record.label = old.label.clone();
-            record.number = old.number;
-            record.instance = instance_of(state, now, old, caller.grant.as_ref());
-            if old.standing != Standing::Undecided {
-                record.standing = old.standing;
-            }
-            // A node that was drained and is started again comes back. A restart before it has left cancels nothing.
-            if request.incarnation == old.incarnation
-                || state.membership.has_or_gets_seat(&caller.key)
-            {
-                record.leaving = old.leaving;
-            }
-            if state.has_lost_admission(old)
-                && holds_place(state, &record)
-                && !has_free_place(state)
-            {
-                return Err(CallRefusal::Full);
-            }
-            let wished = request.node_id.as_ref();
-            let welcome = match wished.filter(|wished| **wished != old.label) {
-                Some(wished) => LabelOrigin::BackAs {
-                    label: old.label.clone(),
-                    wished: wished.clone(),
-                },
-                None => LabelOrigin::Back,
-            };
-            let news = NodeRecord {
-                counter: old.counter,
-                registered_ms: old.registered_ms,
-                ..record.clone()
-            } != *old;
-            Registered {
-                record,
-                superseded: None,
-                welcome,
-                news,
-            }
-        }
-        None => admit(state, now, record, request, caller.grant.as_ref())?,
-    };
-    check_leader(state, &registered)?;
-    Ok(registered)
 }
 
-/// Returns why a process must not act under its key, if another one has the key.
+/// Completes the registration of a key that has an `old` record. The node keeps its label.
+fn admit_known_key(
+    state: &KernelState,
+    now: Now,
+    mut record: NodeRecord,
+    old: &NodeRecord,
+    request: &RegisterRequest,
+    grant: Option<&Grant>,
+) -> Result<Registered, CallRefusal> {
+    // Another volume, or an older copy of the same one, would lack votes that the key has cast.
+    if old.volume_id != request.volume_id {
+        return Err(CallRefusal::OtherVolume);
+    }
+    if request.incarnation < old.incarnation {
+        return Err(CallRefusal::Incarnation {
+            got: request.incarnation,
+            known: old.incarnation,
+        });
+    }
+
+    record.label = old.label.clone();
+    record.number = old.number;
+    record.instance = instance_of_known_key(state, now, old, grant);
+    if old.standing != Standing::Undecided {
+        record.standing = old.standing;
+    }
+
+    // Starting a drained node again brings it back. But a restart does not cancel a drain that is
+    // still in progress, that is, while the node has its seat.
+    let is_same_incarnation = request.incarnation == old.incarnation;
+    if is_same_incarnation || state.membership.has_or_gets_seat(&record.public_key) {
+        record.leaving = old.leaving;
+    }
+
+    // A node that had lost its admission was not counted as a stranger, so it needs room again.
+    let returns_as_stranger = state.has_lost_admission(old) && is_admitted_stranger(state, &record);
+    if returns_as_stranger && !has_room_for_stranger(state) {
+        return Err(CallRefusal::Full);
+    }
+
+    let label_origin = match &request.node_id {
+        Some(requested) if *requested != old.label => LabelOrigin::BackAs {
+            label: old.label.clone(),
+            wished: requested.clone(),
+        },
+        _ => LabelOrigin::Back,
+    };
+
+    // The counter and the time differ in every registration, and are not worth a write.
+    let comparable_record = NodeRecord {
+        counter: old.counter,
+        registered_ms: old.registered_ms,
+        ..record.clone()
+    };
+    Ok(Registered {
+        record,
+        superseded: None,
+        welcome: label_origin,
+        news: comparable_record != *old,
+    })
+}
+
+/// Returns why a registering process must be refused, if another process has the same key.
 pub(crate) fn other_process(
     state: &KernelState,
     now: Now,
@@ -193,10 +231,14 @@ pub(crate) fn other_process(
 ) -> Option<CallRefusal> {
     let node = state.nodes.by_key(key)?;
     let old = &node.record;
+
+    // A request from another volume is refused later, with a reason of its own.
     if request.volume_id != old.volume_id || request.process == old.process {
         return None;
     }
-    // Each start of a directory is counted before it registers.
+
+    // A node increments its incarnation before it registers. A new process without a higher
+    // incarnation therefore runs on a copy of the data directory.
     if request.incarnation <= old.incarnation {
         return Some(CallRefusal::OtherStart {
             label: old.label.clone(),
@@ -204,44 +246,48 @@ pub(crate) fn other_process(
             known: old.incarnation,
         });
     }
-    // A process that ends closes its stream; a process whose machine is lost falls silent as well.
-    let spoke = |at: Now| now.saturating_sub(at) < TAKEN_FOR_ALIVE;
-    let lives = node.live.stream != 0 && node.live.beat.as_ref().is_some_and(|(at, _)| spoke(*at));
-    lives.then(|| CallRefusal::RunsTwice {
+
+    // An open stream alone does not show that the earlier process is alive. A process that exits
+    // closes its stream, but the stream of a lost machine stays open, and only the heartbeats stop.
+    let has_open_stream = node.live.stream != 0;
+    let has_recent_heartbeat = node
+        .live
+        .beat
+        .as_ref()
+        .is_some_and(|(received_at, _)| now.saturating_sub(*received_at) < PROCESS_ALIVE_TTL);
+    (has_open_stream && has_recent_heartbeat).then(|| CallRefusal::RunsTwice {
         node: old.label.clone(),
     })
 }
 
-/// Whether the chain that the node knows is this registry's.
+/// Checks that the node's chain, if it has one, is this registry's chain.
 fn check_chain(state: &KernelState, request: &RegisterRequest) -> Result<(), CallRefusal> {
-    let known = state.membership.chain().map(|chain| chain.document.hash());
-    match (request.genesis_hash, known) {
+    let own_genesis = state.membership.chain().map(|chain| chain.document.hash());
+    match (request.genesis_hash, own_genesis) {
         (Some(genesis), None) => Err(CallRefusal::StoreLost { genesis }),
         (Some(got), Some(known)) if got != known => Err(CallRefusal::OtherChain { got, known }),
         _ => Ok(()),
     }
 }
 
-/// Checks that only one node claims to be first in the genesis; once the genesis is formed, the claim is
-/// ignored.
-fn check_leader(state: &KernelState, registered: &Registered) -> Result<(), CallRefusal> {
-    if state.membership.chain().is_some() || !registered.record.is_leader {
+/// Checks that only one node asks to be the first validator of the genesis. Once the genesis is
+/// formed, that request is ignored.
+fn check_single_leader(state: &KernelState, registration: &Registered) -> Result<(), CallRefusal> {
+    if state.membership.chain().is_some() || !registration.record.is_leader {
         return Ok(());
     }
-    let out = registered.superseded.as_ref().map(|old| old.public_key);
-    let other = state
-        .nodes
-        .all()
-        .values()
-        .map(|node| &node.record)
-        .find(|other| {
-            other.is_leader
-                && state.may_validate(other)
-                && other.superseded_by.is_none()
-                && other.public_key != registered.record.public_key
-                && Some(other.public_key) != out
-        });
-    match other {
+
+    let superseded_key = registration.superseded.as_ref().map(|old| old.public_key);
+    let mut records = state.nodes.all().values().map(|node| &node.record);
+    let other_leader = records.find(|other| {
+        other.is_leader
+            && state.may_validate(other)
+            && other.superseded_by.is_none()
+            && other.public_key != registration.record.public_key
+            && Some(other.public_key) != superseded_key
+    });
+
+    match other_leader {
         Some(other) => Err(CallRefusal::TwoLeaders {
             node: other.label.clone(),
         }),
@@ -249,123 +295,128 @@ fn check_leader(state: &KernelState, registered: &Registered) -> Result<(), Call
     }
 }
 
-/// Returns the instance that runs a node on record, which registers with this grant.
-fn instance_of(
+/// Returns the instance that runs a node which registers again. That is the instance of the node's
+/// token, unless another living key runs there. Otherwise the node keeps the instance on record.
+fn instance_of_known_key(
     state: &KernelState,
     now: Now,
     old: &NodeRecord,
     grant: Option<&Grant>,
 ) -> Option<NodeId> {
-    let Some(Grant::Instance(label)) = grant else {
+    let Some(Grant::Instance(instance)) = grant else {
         return old.instance.clone();
     };
-    let holder = state.nodes.node_run_by(label).map(|node| &node.record);
-    let is_taken = holder.is_some_and(|holder| {
-        holder.public_key != old.public_key && lives(state, now, &holder.label)
+
+    let runs_other_living_key = state.nodes.node_run_by(instance).is_some_and(|node| {
+        node.record.public_key != old.public_key && may_be_alive(state, now, &node.record.label)
     });
-    match is_taken {
-        true => old.instance.clone(),
-        false => Some(label.clone()),
+    if runs_other_living_key {
+        old.instance.clone()
+    } else {
+        Some(instance.clone())
     }
 }
 
-/// Whether a node counts towards [`MAX_STRANGERS`].
-fn holds_place(state: &KernelState, record: &NodeRecord) -> bool {
+/// Returns whether a node counts towards [`MAX_STRANGERS`].
+fn is_admitted_stranger(state: &KernelState, record: &NodeRecord) -> bool {
     !state.may_validate(record) && !state.has_lost_admission(record)
 }
 
-/// Whether one more node that may not become a validator can be admitted.
-fn has_free_place(state: &KernelState) -> bool {
+/// Returns whether fewer than [`MAX_STRANGERS`] strangers are admitted.
+fn has_room_for_stranger(state: &KernelState) -> bool {
     let nodes = state.nodes.all().values();
-    nodes
-        .filter(|node| holds_place(state, &node.record))
-        .count()
-        < MAX_STRANGERS
+    let admitted_strangers = nodes.filter(|node| is_admitted_stranger(state, &node.record));
+    admitted_strangers.count() < MAX_STRANGERS
 }
 
-/// Finds the label of a new key.
-fn admit(
+/// Checks that the limits on nodes and on strangers allow one more record.
+fn check_room_for_new_key(
+    state: &KernelState,
+    record: &NodeRecord,
+    grant: Option<&Grant>,
+) -> Result<(), CallRefusal> {
+    let is_table_full = state.nodes.all().len() >= MAX_NODES_KNOWN;
+    let is_stranger = match grant {
+        Some(Grant::Instance(label)) => !state.fleet.managed().contains_key(label),
+        Some(Grant::Validate) => false,
+        Some(Grant::Connect) | None => !state.may_validate(record),
+    };
+
+    let nodes = state.nodes.all().values();
+    let stranger_records = nodes
+        .filter(|node| !state.may_validate(&node.record))
+        .count();
+    let accepts_strangers = stranger_records < MAX_STRANGER_RECORDS && has_room_for_stranger(state);
+
+    if is_table_full || (is_stranger && !accepts_strangers) {
+        return Err(CallRefusal::Full);
+    }
+    Ok(())
+}
+
+/// Completes the registration of a key that has no record yet, and chooses its label.
+fn admit_new_key(
     state: &KernelState,
     now: Now,
     mut record: NodeRecord,
     request: &RegisterRequest,
     grant: Option<&Grant>,
 ) -> Result<Registered, CallRefusal> {
-    let strangers = state.nodes.all().values().map(|node| &node.record);
-    let strangers = strangers.filter(|record| !state.may_validate(record));
-    let is_full = state.nodes.all().len() >= MAX_NODES_KNOWN;
-    let is_stranger = match grant {
-        Some(Grant::Instance(label)) => !state.fleet.managed().contains_key(label),
-        Some(Grant::Validate) => false,
-        Some(Grant::Connect) | None => !state.may_validate(&record),
-    };
-    let has_room = strangers.count() < MAX_STRANGER_RECORDS && has_free_place(state);
-    if is_full || (is_stranger && !has_room) {
-        return Err(CallRefusal::Full);
-    }
-    let volume = |node: &&Node| node.record.volume_id == request.volume_id;
-    if let Some(node) = state.nodes.all().values().find(volume) {
+    sim_assert!(
+        state.nodes.by_key(&record.public_key).is_none(),
+        "a key that gets a label has none yet"
+    );
+
+    check_room_for_new_key(state, &record, grant)?;
+    let nodes = state.nodes.all();
+    if let Some(node) = nodes
+        .values()
+        .find(|node| node.record.volume_id == request.volume_id)
+    {
         let node = node.record.label.clone();
         return Err(CallRefusal::VolumeTaken { node });
     }
-    // A store that is older than the chain does not know the node, but the validators know it by this label.
-    let chain = state.membership.chain();
-    let named = chain.and_then(|chain| chain.label_of(&record.public_key, record.volume_id));
-    let named = named.filter(|label| !state.nodes.all().contains_key(*label));
-    let next = state.max_number() + 1;
-    let assigned = named.cloned().unwrap_or_else(|| NodeId::numbered(next));
+
+    // If the store is older than the chain, an epoch record may name a key that never registered
+    // here. Keep the label from that record, because the validators know the node by it.
+    let label_in_chain = state
+        .membership
+        .chain()
+        .and_then(|chain| chain.label_of(&record.public_key, record.volume_id))
+        .filter(|label| !nodes.contains_key(*label));
+    let next_number = state.max_number() + 1;
+    let free_label = label_in_chain
+        .cloned()
+        .unwrap_or_else(|| NodeId::numbered(next_number));
+
     let mut superseded = None;
-    let (label, welcome) = if let Some(Grant::Instance(instance)) = grant {
+    let (label, label_origin) = if let Some(Grant::Instance(instance)) = grant {
         record.instance = Some(instance.clone());
-        let holder = state.nodes.node_run_by(instance).map(|node| &node.record);
-        if let Some(holder) = holder {
-            if lives(state, now, &holder.label) {
-                let node = holder.label.clone();
-                return Err(CallRefusal::LabelTaken { node });
-            }
-            superseded = Some(NodeRecord {
-                superseded_by: Some(assigned.clone()),
-                ..holder.clone()
-            });
+        superseded = supersede_previous_key(state, now, instance, &free_label)?;
+
+        if nodes.contains_key(instance) {
+            let origin = LabelOrigin::NewDirectory {
+                label: free_label.clone(),
+                wished: instance.clone(),
+            };
+            (free_label, origin)
+        } else {
+            let label = label_in_chain.unwrap_or(instance).clone();
+            (label.clone(), LabelOrigin::AsWished { label })
         }
-        match state.nodes.all().contains_key(instance) {
-            true => {
-                let (label, wished) = (assigned.clone(), instance.clone());
-                (assigned, LabelOrigin::NewDirectory { label, wished })
-            }
-            false => {
-                let label = named.unwrap_or(instance).clone();
-                (label.clone(), LabelOrigin::AsWished { label })
-            }
-        }
-    } else if let Some(label) = named {
+    } else if let Some(label) = label_in_chain {
         (label.clone(), LabelOrigin::Back)
     } else {
-        match &request.node_id {
-            None => {
-                let label = assigned.clone();
-                (assigned, LabelOrigin::Assigned { label })
-            }
-            Some(wished) if is_living_label(state, now, wished) => {
-                let node = wished.clone();
-                return Err(CallRefusal::LabelTaken { node });
-            }
-            Some(wished) if is_reserved(state, wished) => {
-                record.requested_label = state
-                    .nodes
-                    .all()
-                    .contains_key(wished)
-                    .then(|| wished.clone());
-                let (label, wished) = (assigned.clone(), wished.clone());
-                (assigned, LabelOrigin::NumberTaken { label, wished })
-            }
-            Some(wished) => {
-                let label = wished.clone();
-                (wished.clone(), LabelOrigin::AsWished { label })
-            }
-        }
+        label_for_request(
+            state,
+            now,
+            &mut record,
+            request.node_id.as_ref(),
+            free_label,
+        )?
     };
-    record.number = label.number().unwrap_or(next);
+
+    record.number = label.number().unwrap_or(next_number);
     record.label = label;
     if record.number > MAX_NODE_NUMBER {
         return Err(CallRefusal::Invalid {
@@ -375,50 +426,119 @@ fn admit(
             },
         });
     }
+
     Ok(Registered {
         record,
         superseded,
-        welcome,
+        welcome: label_origin,
         news: true,
     })
 }
 
-fn is_living_label(state: &KernelState, now: Now, label: &NodeId) -> bool {
-    let node = state.nodes.all().get(label);
-    node.is_some_and(|node| node.record.superseded_by.is_none()) && lives(state, now, label)
-}
-
-/// Whether a label is not to be had by a request: another key or an instance has it or its number, or the
-/// number is far above all others.
-fn is_reserved(state: &KernelState, label: &NodeId) -> bool {
-    let is_taken =
-        state.nodes.all().contains_key(label) || state.fleet.managed().contains_key(label);
-    let next = state.max_number() + 1;
-    let numbered = |number: u64| {
-        let mut nodes = state.nodes.all().values();
-        number >= next + MAX_NUMBER_STEP || nodes.any(|node| node.record.number == number)
+/// Returns the record of the key that an instance ran so far, marked as superseded by `successor`.
+///
+/// # Errors
+/// When that key may still be alive.
+fn supersede_previous_key(
+    state: &KernelState,
+    now: Now,
+    instance: &NodeId,
+    successor: &NodeId,
+) -> Result<Option<NodeRecord>, CallRefusal> {
+    let Some(previous) = state.nodes.node_run_by(instance) else {
+        return Ok(None);
     };
-    is_taken || label.number().is_some_and(numbered)
+    if may_be_alive(state, now, &previous.record.label) {
+        let node = previous.record.label.clone();
+        return Err(CallRefusal::LabelTaken { node });
+    }
+
+    Ok(Some(NodeRecord {
+        superseded_by: Some(successor.clone()),
+        ..previous.record.clone()
+    }))
 }
 
-/// Whether a node reports, or its peers reach it.
-fn lives(state: &KernelState, now: Now, label: &NodeId) -> bool {
-    state.verdicts(now).get(label).is_some_and(|verdict| {
-        // The node has not reported since the registry's own start: it may be alive, unless this registry
-        // runs it, for then the caller is what runs now.
-        let perhaps = state.nodes.all().get(label).is_some_and(|node| {
+/// Chooses between the label that a new key has `requested` and `free_label`. If an earlier key has
+/// the requested label, notes that label in `record`.
+///
+/// # Errors
+/// When a living node has the requested label.
+fn label_for_request(
+    state: &KernelState,
+    now: Now,
+    record: &mut NodeRecord,
+    requested: Option<&NodeId>,
+    free_label: NodeId,
+) -> Result<(NodeId, LabelOrigin), CallRefusal> {
+    let Some(requested) = requested else {
+        return Ok((
+            free_label.clone(),
+            LabelOrigin::Assigned { label: free_label },
+        ));
+    };
+    if is_label_of_living_node(state, now, requested) {
+        let node = requested.clone();
+        return Err(CallRefusal::LabelTaken { node });
+    }
+    if !is_label_reserved(state, requested) {
+        let label = requested.clone();
+        return Ok((label.clone(), LabelOrigin::AsWished { label }));
+    }
+
+    let belongs_to_earlier_key = state.nodes.all().contains_key(requested);
+    record.requested_label = belongs_to_earlier_key.then(|| requested.clone());
+    let origin = LabelOrigin::NumberTaken {
+        label: free_label.clone(),
+        wished: requested.clone(),
+    };
+    Ok((free_label, origin))
+}
+
+fn is_label_of_living_node(state: &KernelState, now: Now, label: &NodeId) -> bool {
+    let node = state.nodes.all().get(label);
+    node.is_some_and(|node| node.record.superseded_by.is_none()) && may_be_alive(state, now, label)
+}
+
+/// Returns whether a node cannot have a label by requesting it: another key or an instance has the
+/// label, another key has its number, or that number is far above all others.
+fn is_label_reserved(state: &KernelState, label: &NodeId) -> bool {
+    if state.nodes.all().contains_key(label) || state.fleet.managed().contains_key(label) {
+        return true;
+    }
+    let Some(number) = label.number() else {
+        return false;
+    };
+
+    // Numbers are never reused, so one request for a very high number could exhaust them.
+    let next_number = state.max_number() + 1;
+    let is_too_high = number >= next_number + MAX_NUMBER_STEP;
+    is_too_high
+        || state
+            .nodes
+            .all()
+            .values()
+            .any(|node| node.record.number == number)
+}
+
+/// Returns whether a node reports, is reached by its peers, or has had no time to report yet.
+fn may_be_alive(state: &KernelState, now: Now, label: &NodeId) -> bool {
+    let node_state = state.verdicts(now).get(label).map(|verdict| verdict.state);
+    match node_state {
+        Some(NodeState::Healthy | NodeState::Syncing | NodeState::Unreachable) => true,
+        // A node that has not called since the registry started may still be alive. A managed node
+        // is the exception: the process that is now registering is the one its instance runs.
+        Some(NodeState::Starting) => state.nodes.all().get(label).is_some_and(|node| {
             node.live.heard.is_some() || state.fleet.managed_of(&node.record).is_none()
-        });
-        match verdict.state {
-            NodeState::Healthy | NodeState::Syncing | NodeState::Unreachable => true,
-            NodeState::Starting => perhaps,
-            _ => false,
-        }
-    })
+        }),
+        _ => false,
+    }
 }
 
+/// Checks the form and the size of the request's fields.
 fn check_request(request: &RegisterRequest) -> Result<(), CallRefusal> {
     let invalid = |field, fault| Err(CallRefusal::Invalid { field, fault });
+
     if !matches!(request.role, Role::Validator | Role::Observer) {
         return invalid("role", RequestFieldFault::Role);
     }
@@ -428,9 +548,13 @@ fn check_request(request: &RegisterRequest) -> Result<(), CallRefusal> {
     if request.incarnation == 0 {
         return invalid("incarnation", RequestFieldFault::Zero);
     }
+
     if request.addresses.is_empty() || request.addresses.len() > MAX_ADDRESSES {
-        let (min, max) = (1, MAX_ADDRESSES);
-        return invalid("addresses", RequestFieldFault::Count { min, max });
+        let fault = RequestFieldFault::Count {
+            min: 1,
+            max: MAX_ADDRESSES,
+        };
+        return invalid("addresses", fault);
     }
     for address in &request.addresses {
         if address.len() > MAX_ADDRESS_LEN || parse_address(address).is_none() {
@@ -438,31 +562,37 @@ fn check_request(request: &RegisterRequest) -> Result<(), CallRefusal> {
             return invalid("addresses", RequestFieldFault::Address { address });
         }
     }
-    for (field, url) in [
-        ("http_url", &request.http_url),
-        ("rpc_url", &request.rpc_url),
-    ] {
-        let schemes = ["http://", "https://"];
-        let rest = schemes.iter().find_map(|scheme| url.strip_prefix(scheme));
-        let fits = rest.is_some_and(|rest| {
-            !rest.is_empty() && rest.bytes().all(|b| b.is_ascii_graphic() && b != b'"')
-        });
-        if !fits || url.len() > MAX_ADDRESS_LEN {
-            return invalid(field, RequestFieldFault::Url);
-        }
+    if !is_valid_url(&request.http_url) {
+        return invalid("http_url", RequestFieldFault::Url);
     }
+    if !is_valid_url(&request.rpc_url) {
+        return invalid("rpc_url", RequestFieldFault::Url);
+    }
+
+    let is_printable_ascii = |byte: u8| (32..127).contains(&byte);
     let version = &request.version;
-    if version.len() > MAX_VERSION_LEN || !version.bytes().all(|b| (32..127).contains(&b)) {
+    if version.len() > MAX_VERSION_LEN || !version.bytes().all(is_printable_ascii) {
         let max = MAX_VERSION_LEN;
         return invalid("version", RequestFieldFault::Characters { max });
     }
-    let (from, to) = (request.versions.protocol_from, request.versions.protocol_to);
-    if from > to {
-        let max = to.into();
+    if request.versions.protocol_from > request.versions.protocol_to {
+        let max = request.versions.protocol_to.into();
         return invalid(
             "versions.protocol_from",
             RequestFieldFault::TooLarge { max },
         );
     }
     Ok(())
+}
+
+/// Returns whether a URL is an HTTP or HTTPS one, is short enough, and consists of visible ASCII
+/// characters other than the double quote.
+fn is_valid_url(url: &str) -> bool {
+    let schemes = ["http://", "https://"];
+    let Some(after_scheme) = schemes.iter().find_map(|scheme| url.strip_prefix(scheme)) else {
+        return false;
+    };
+
+    let is_allowed = |byte: u8| byte.is_ascii_graphic() && byte != b'"';
+    !after_scheme.is_empty() && after_scheme.bytes().all(is_allowed) && url.len() <= MAX_ADDRESS_LEN
 }

@@ -1,8 +1,9 @@
-//! What a start of the registry means for nodes that were stopped.
+//! Decides, when the registry starts, which stopped nodes are to be started again.
 //!
-//! A SIGTERM does not say whether one node was meant or the whole machine. While a quorum runs, a stopped validator stays
-//! stopped and is replaced. Without one, a start of the registry is a start of the chain. That is always safe: a validator
-//! with its own disk remembers its votes and seals.
+//! A SIGTERM does not say whether somebody stopped one node or shut down the whole machine. If a
+//! quorum is running, a stopped validator stays stopped and is replaced. Otherwise the start of the
+//! registry is taken as a start of the whole chain. Starting a validator is always safe, because
+//! its own disk holds its votes and seals.
 
 use std::collections::BTreeSet;
 
@@ -18,79 +19,96 @@ use crate::{
     },
 };
 
-/// Interprets the first listing: the instances that have `ended`, and the nodes with `data`.
+/// Decides from the runtime's first listing whether the whole chain is being started. If so, lets
+/// stopped nodes start again; otherwise records which of the `ended` instances somebody stopped.
 pub(super) fn look_back(
     state: &mut KernelState,
     ended: &[ListedInstance],
-    data: &BTreeSet<NodeId>,
+    nodes_with_data: &BTreeSet<NodeId>,
     out: &mut Output,
 ) {
-    let managed = || state.fleet.managed().values();
-    let is_stale = state.provenance.is_unconfirmed();
-    let is_restart = state.fleet.was_shut_down()
-        || is_stale
-        || !managed().any(Managed::is_running)
-        || !quorum_runs(state);
-    if is_restart {
-        let all_stopped = managed().all(|managed| managed.record.stopped.is_some());
-        let is_needed = |managed: &Managed| {
-            let record = &managed.record;
-            let has_data = record.origin == InstanceOrigin::Given || data.contains(&record.label);
-            // A stale store does not know who has a seat.
-            let may_vote = is_stale || state.is_member(&record.label);
-            // A stopped spare would be removed, and its successor copy the state.
-            let may_be_spare = state.rules.spare_nodes > 0
-                && record.origin == InstanceOrigin::Registry
-                && !record.observer;
-            has_data
-                && (may_vote || may_be_spare)
-                && record.stopped.is_some_and(|how| how != Stop::Drained)
-                && !mutant!(StartKeepsStopped)
-        };
-        let revived = managed().filter(|managed| all_stopped || is_needed(managed));
-        let revived: Vec<NodeId> = revived
-            .map(|managed| managed.record.label.clone())
-            .collect();
-        for label in revived {
+    let is_starting_chain = state.fleet.was_shut_down()
+        || state.provenance.is_unconfirmed()
+        || !state.fleet.managed().values().any(Managed::is_running)
+        || !quorum_may_be_running(state);
+
+    if is_starting_chain {
+        for label in nodes_to_revive(state, nodes_with_data) {
             state.fleet.revive(&label, out);
         }
     } else {
-        note_stops(state, ended, out);
+        note_unobserved_stops(state, ended, out);
     }
-    state.fleet.note_startup(is_restart, out);
+    state.fleet.note_startup(is_starting_chain, out);
 }
 
-/// Whether a quorum may be running. Of validators that others run, nothing is known yet.
-fn quorum_runs(state: &KernelState) -> bool {
-    state.membership.chain().is_none_or(|chain| {
-        let running = chain.validators.members().iter().filter(|member| {
-            let managed = match state.nodes.by_key(&member.public_key) {
-                Some(node) => state.fleet.managed_of(&node.record),
-                None => state.fleet.managed().get(&member.node_id),
-            };
-            managed.is_none_or(Managed::is_running)
-        });
-        running.count() >= chain.validators.quorum()
-    })
+/// Returns the stopped nodes that are to run again when the whole chain starts: all of them if
+/// every node is stopped, and otherwise those that the chain needs.
+fn nodes_to_revive(state: &KernelState, nodes_with_data: &BTreeSet<NodeId>) -> Vec<NodeId> {
+    let is_needed = |managed: &Managed| {
+        let record = &managed.record;
+        let has_data =
+            record.origin == InstanceOrigin::Given || nodes_with_data.contains(&record.label);
+        let is_stopped_without_drain = record.stopped.is_some_and(|how| how != Stop::Drained);
+
+        // A restored or adopted store may not know which nodes have a seat.
+        let may_have_seat = state.provenance.is_unconfirmed() || state.is_member(&record.label);
+
+        // A spare that stayed stopped would be removed, and its successor would need a state sync.
+        let may_be_spare = state.rules.spare_nodes > 0
+            && record.origin == InstanceOrigin::Registry
+            && !record.observer;
+
+        has_data
+            && (may_have_seat || may_be_spare)
+            && is_stopped_without_drain
+            && !mutant!(StartKeepsStopped)
+    };
+
+    let managed_nodes = state.fleet.managed();
+    let are_all_stopped = managed_nodes
+        .values()
+        .all(|managed| managed.record.stopped.is_some());
+    managed_nodes
+        .values()
+        .filter(|managed| are_all_stopped || is_needed(managed))
+        .map(|managed| managed.record.label.clone())
+        .collect()
 }
 
-/// Records the nodes that somebody stopped while no registry watched.
-fn note_stops(state: &mut KernelState, ended: &[ListedInstance], out: &mut Output) {
-    let clean = ended
-        .iter()
-        .filter(|found| found.ended == Some(Exit::Clean));
-    for label in clean
-        .map(|found| &found.instance.node)
-        .filter(|label| Some(*label) != state.feature_requests.restarting.as_ref())
-    {
-        let record = state
-            .fleet
-            .managed()
-            .get(label)
-            .map(|managed| &managed.record);
-        if record.is_some_and(|record| {
-            record.stopped.is_none() && !record.awaits_stop() && record.generation > 0
-        }) {
+/// Returns whether a quorum may be running. Validators that the registry does not manage count as
+/// running, because nothing is known about them yet.
+fn quorum_may_be_running(state: &KernelState) -> bool {
+    let Some(chain) = state.membership.chain() else {
+        return true;
+    };
+
+    let running = chain.validators.members().iter().filter(|member| {
+        let managed = match state.nodes.by_key(&member.public_key) {
+            Some(node) => state.fleet.managed_of(&node.record),
+            None => state.fleet.managed().get(&member.node_id),
+        };
+        managed.is_none_or(Managed::is_running)
+    });
+    running.count() >= chain.validators.quorum()
+}
+
+/// Records the nodes that somebody stopped while no registry was running.
+fn note_unobserved_stops(state: &mut KernelState, ended: &[ListedInstance], out: &mut Output) {
+    for listed in ended {
+        let label = &listed.instance.node;
+        let is_planned_restart = state.feature_requests.restarting.as_ref() == Some(label);
+        if listed.ended != Some(Exit::Clean) || is_planned_restart {
+            continue;
+        }
+        let Some(managed) = state.fleet.managed().get(label) else {
+            continue;
+        };
+
+        let record = &managed.record;
+        let is_exit_explained = record.stopped.is_some() || record.awaits_stop();
+        let was_ever_started = record.generation > 0;
+        if was_ever_started && !is_exit_explained {
             state.fleet.stopped(label, Stop::WhileAway, out);
         }
     }

@@ -1,4 +1,10 @@
-//! Control streams: directives to each node, and the node's answers.
+//! Handles control streams, and the answers that nodes send to directives.
+//!
+//! A *control stream* is the long-lived response on which the registry sends signed directives to
+//! one node. Each stream remembers what it has sent, so that it sends only changes.
+//!
+//! A *registry start* identifies one run of a registry by a counter. Nodes refuse directives from a
+//! start that is older than the newest one they have accepted.
 
 use axolotl_common::{
     Epoch, Fork, NodeId, PublicKey, SignedRecord, Versions,
@@ -23,14 +29,15 @@ use crate::{
     },
 };
 
-/// Most attempts of one start that are believed of a node. A registry that takes over continues above what the nodes report,
-/// and the others must accept its numbers.
+/// The highest attempt number that is believed in a ballot that a node reports. A registry that
+/// takes over continues above the reported numbers, and the other nodes must still accept those.
 const MAX_ATTEMPTS: u64 = MAX_COUNTER_STEP / 2;
-/// The starts that a store lacks may use one in so many of the counters that its generation has left: 262,144 at first, and
-/// still 800 after a validator has lied at twenty take-overs.
-const MISSED_SHARE: u64 = 4;
+/// A reported start may exceed the newest known one by the counters that the authority's generation
+/// has left, divided by this number. That allows a gap of 262,144 at first, and still one of 800
+/// after a validator has lied at twenty takeovers.
+const COUNTER_GAP_DIVISOR: u64 = 4;
 
-/// An open control stream of one node. A newer one of the same node ends it.
+/// An open control stream of one node. It ends when the same node opens a newer one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ControlStream {
     label: NodeId,
@@ -50,22 +57,24 @@ impl ControlStream {
     }
 }
 
-/// What was sent on a stream, so that only changes are sent.
+/// What has been sent on a control stream, so that only changes are sent.
 #[derive(Clone, Debug, Default)]
 pub struct Sent {
-    /// Number of the last directive; at first, that of the last one that the node accepted before. Each
-    /// node's directives are numbered for themselves: so the claims of one do not raise the numbers of another.
+    /// The number of the last directive; at first, of the last one that the node had accepted. Each
+    /// node has its own sequence, so that a number reported by one node cannot raise another's.
     number: u64,
+    /// The registry start that was last introduced to the node.
     met: Option<RegistryStart>,
+    /// The number of the recovery record that was last sent.
     recovered: Option<Epoch>,
     peers: Option<Vec<PeerEntry>>,
     barred: Option<Vec<PublicKey>>,
-    /// The records that wait for a block.
+    /// The numbers of the records that were sent, and still wait for a block to carry them.
     records: Vec<Epoch>,
 }
 
 impl Sent {
-    /// Returns the state of a new stream to a node that accepted a directive of this number before.
+    /// Returns the state of a new stream to a node whose last accepted directive had this number.
     pub fn after(number: u64) -> Self {
         Self {
             number,
@@ -73,75 +82,85 @@ impl Sent {
         }
     }
 
-    /// Returns the lists and records that have changed since they were last sent to a node of this release.
-    fn update(&mut self, state: &KernelState, versions: &Versions) -> Vec<Directive> {
-        let (chain, mut orders) = (state.membership.chain(), Vec::new());
-        let directive = |record: &SignedRecord| Directive::EpochRecord {
+    /// Returns directives for the lists and records that have changed, and notes them as sent.
+    /// Leaves out what a node with these `versions` could not read.
+    fn take_changes(&mut self, state: &KernelState, versions: &Versions) -> Vec<Directive> {
+        let chain = state.membership.chain();
+        let record_directive = |record: &SignedRecord| Directive::EpochRecord {
             record: record.clone(),
         };
-        // A node that missed a recovery receives its record.
-        let recovered = chain.and_then(TrackedChain::newest_recovery);
-        let number = recovered.map(|signed| signed.record.number);
-        if std::mem::replace(&mut self.recovered, number) != number {
-            orders.extend(recovered.map(directive));
+        let mut directives = Vec::new();
+
+        // Send the newest recovery record, in case the node was away during that recovery.
+        let recovery_record = chain.and_then(TrackedChain::newest_recovery);
+        let recovery_epoch = recovery_record.map(|signed| signed.record.number);
+        if self.recovered != recovery_epoch {
+            self.recovered = recovery_epoch;
+            directives.extend(recovery_record.map(record_directive));
         }
+
         let peers = discovery::peers(state);
         if self.peers.as_ref() != Some(&peers) {
             self.peers = Some(peers.clone());
-            orders.push(Directive::Peers { peers });
+            directives.push(Directive::Peers { peers });
         }
+
         let keys = discovery::barred(state);
         if versions.charter && self.barred.as_ref() != Some(&keys) {
             self.barred = Some(keys.clone());
-            orders.push(Directive::Bar { keys });
+            directives.push(Directive::Bar { keys });
         }
 
+        // Two records can wait for a block: the open proposal, and a change of the validators that
+        // was signed after it.
         let pending = chain.and_then(|chain| chain.pending.as_ref());
-        let proposal = chain
+        let earlier_proposal = chain
             .and_then(TrackedChain::open_proposal)
-            .map(|proposal| proposal.signed);
-        let waiting = proposal
-            .filter(|_| proposal != pending)
-            .into_iter()
-            .chain(pending);
-        let known = std::mem::take(&mut self.records);
-        for signed in waiting.filter(|signed| is_readable(signed, versions)) {
+            .map(|proposal| proposal.signed)
+            .filter(|proposal| Some(*proposal) != pending);
+        let already_sent = std::mem::take(&mut self.records);
+        for signed in earlier_proposal.into_iter().chain(pending) {
+            if !can_send_record(signed, versions) {
+                continue;
+            }
             self.records.push(signed.record.number);
-            orders.extend((!known.contains(&signed.record.number)).then(|| directive(signed)));
+            if !already_sent.contains(&signed.record.number) {
+                directives.push(record_directive(signed));
+            }
         }
-        orders
+
+        directives
     }
 }
 
-/// Whether a record is signed, and of a form that a release knows.
-fn is_readable(signed: &SignedRecord, versions: &Versions) -> bool {
-    let is_known = match &signed.record.kind {
+/// Returns whether a record has its signature, and a node with these `versions` can read it.
+fn can_send_record(signed: &SignedRecord, versions: &Versions) -> bool {
+    let supports_kind = match &signed.record.kind {
         RecordKind::Fork(_) => versions.fork > Fork::PRAGUE,
         RecordKind::Params(change) => versions.params >= change.version(),
         _ => true,
     };
-    is_known
-        && signed
-            .record
-            .ownership
-            .as_deref()
-            .is_none_or(|owned| versions.supports_ownership(owned))
-        && !signed.signature.is_missing()
+    let supports_ownership = signed
+        .record
+        .ownership
+        .as_deref()
+        .is_none_or(|ownership| versions.supports_ownership(ownership));
+    supports_kind && supports_ownership && !signed.signature.is_missing()
 }
 
-/// Returns the changes of the owners after an epoch, as many as a directive holds.
-fn owner_changes(chain: &TrackedChain, after: Epoch) -> Vec<SignedRecord> {
-    let mut bytes = 0;
-    let fits = |signed: &&SignedRecord| {
-        bytes += signed.size();
-        bytes <= MAX_OWNER_CHANGES_BYTES
-    };
-    chain
-        .owner_changes(after)
-        .into_iter()
-        .take_while(fits)
-        .cloned()
-        .collect()
+/// Returns the records that changed the owners after `epoch`, oldest first, as many as fit into one
+/// directive.
+fn owner_changes_after(chain: &TrackedChain, epoch: Epoch) -> Vec<SignedRecord> {
+    let mut changes = Vec::new();
+    let mut total_bytes = 0;
+    for signed in chain.owner_changes(epoch) {
+        total_bytes += signed.size();
+        if total_bytes > MAX_OWNER_CHANGES_BYTES {
+            break;
+        }
+        changes.push(signed.clone());
+    }
+    changes
 }
 
 /// Opens and closes control streams, and decides what is sent on them.
@@ -153,37 +172,39 @@ pub(crate) struct Streams<'a> {
 }
 
 impl Streams<'_> {
-    /// Opens stream `number` of the node that signed; `after` is the number of the last directive that it
-    /// accepted. An older stream of the node ends.
+    /// Opens a stream with this `number` for the node that signed the request, and ends the node's
+    /// older stream. `last_accepted` is the number of the last directive that the node accepted.
     pub(crate) fn open(
         &mut self,
         signed: Signed,
-        after: u64,
+        last_accepted: u64,
         number: u64,
     ) -> Result<ControlStream, CallError> {
         self.state
             .nodes
             .count(self.out.at.now, &signed.key, signed.counter)?;
-        if after > MAX_DIRECTIVE_NUMBER {
-            return Err(CallRefusal::Invalid {
-                field: "after",
-                fault: RequestFieldFault::TooLarge {
-                    max: MAX_DIRECTIVE_NUMBER,
-                },
-            }
-            .into());
+        if last_accepted > MAX_DIRECTIVE_NUMBER {
+            let fault = RequestFieldFault::TooLarge {
+                max: MAX_DIRECTIVE_NUMBER,
+            };
+            let field = "after";
+            return Err(CallRefusal::Invalid { field, fault }.into());
         }
+
         let node = self
             .state
             .nodes
             .by_key(&signed.key)
             .ok_or(CallRefusal::UnknownKey)?;
-        let replaced = node.live.stream != 0;
+        let has_older_stream = node.live.stream != 0;
         let label = node.record.label.clone();
         self.state.nodes.set_stream(&label, number);
-        if replaced {
+
+        // Wake the older stream, so that it notices that it was replaced.
+        if has_older_stream {
             self.out.push(Effect::NotifyStreams);
         }
+
         tracing::debug!(node = %label, "control stream opened");
         Ok(ControlStream {
             label,
@@ -192,68 +213,81 @@ impl Streams<'_> {
         })
     }
 
-    /// Returns the directives that a node has not received on this stream yet: its peers, a record that waits
-    /// for a block, and directives that are sent once. Returns `None` when a newer stream replaced this one.
+    /// Signs and returns the directives that are to be sent on a stream now, with the updated
+    /// `sent`: changed lists, records that wait for a block, and the node's queued directives.
+    /// Returns `None` if a newer stream has replaced this one.
     pub(crate) fn orders(
         &mut self,
         stream: &ControlStream,
         mut sent: Sent,
     ) -> Option<(Vec<SignedDirective>, Sent)> {
-        let node = self.state.nodes.all().get(&stream.label);
-        let node = node.filter(|node| node.live.stream == stream.number)?;
-        let to = node.record.public_key;
-        let (versions, has_access) = (
-            node.record.versions,
-            access::check_access(self.state, &node.record).is_ok(),
-        );
-        let synced = node
-            .live
-            .beat
-            .as_ref()
-            .map(|(_, beat)| beat.epoch)
+        let node = self.state.nodes.all().get(&stream.label)?;
+        if node.live.stream != stream.number {
+            return None;
+        }
+        let recipient = node.record.public_key;
+        let node_epoch = node
+            .last_heartbeat()
+            .map(|heartbeat| heartbeat.epoch)
             .unwrap_or_default();
-        let mut orders = Vec::new();
-        // Sent first: the node judges by it whether it accepts the rest.
-        let start = self.recovery.memory().starts.last().copied();
-        if sent.met != start {
-            sent.met = start;
-            orders.push(self.recovery.introduction());
-            // A node that refused the earlier start accepted no list from it.
-            (sent.peers, sent.barred) = (None, None);
+        let mut directives = Vec::new();
+
+        // Introduce the registry's start first: the node decides by it whether to accept the rest.
+        let current_start = self.recovery.memory().starts.last().copied();
+        if sent.met != current_start {
+            sent.met = current_start;
+            directives.push(self.recovery.introduction());
+
+            // Send both lists again. If the node refused the previous start, it dropped them.
+            sent.peers = None;
+            sent.barred = None;
         }
+
+        if access::check_access(self.state, &node.record).is_ok() {
+            directives.extend(sent.take_changes(self.state, &node.record.versions));
+        }
+
+        // A node that lags may not know the owners who appointed this registry, and could not
+        // verify the list of peers that it needs to catch up. Attach the changes of the owners to
+        // that list.
         let chain = self.state.membership.chain();
-        let chain_id = chain.map_or(0, |chain| chain.document.chain().id.0);
-        if has_access {
-            orders.extend(sent.update(self.state, &versions));
-        }
-        let has_peers = orders
-            .iter()
-            .any(|order| matches!(order, Directive::Peers { .. }));
-        let mut owner_changes = chain
-            .filter(|_| has_peers && self.settings.appointment.is_some())
-            .map(|chain| owner_changes(chain, synced));
-        orders.extend(self.state.nodes.take_orders(&stream.label));
-        let form = signatures::directive_form(self.state, self.settings, &to);
-        let sign = |order| {
-            sent.number += 1;
-            let unsigned = SignedDirective::unsigned(chain_id, to, sent.number, order);
-            SignedDirective {
-                signature: self
-                    .settings
-                    .authority
-                    .sign(&unsigned.signable().bytes(form)),
-                appointment: self.settings.appointment.clone(),
-                owner_changes: owner_changes
-                    .take_if(|_| matches!(unsigned.directive, Directive::Peers { .. }))
-                    .unwrap_or_default(),
-                ..unsigned
-            }
+        let is_peer_list = |directive: &Directive| matches!(directive, Directive::Peers { .. });
+        let needs_owner_changes =
+            self.settings.appointment.is_some() && directives.iter().any(is_peer_list);
+        let mut owner_changes = match chain {
+            Some(chain) if needs_owner_changes => owner_changes_after(chain, node_epoch),
+            _ => Vec::new(),
         };
-        let signed = orders.into_iter().map(sign).collect();
-        Some((signed, sent))
+
+        directives.extend(self.state.nodes.take_orders(&stream.label));
+
+        let chain_id = chain.map_or(0, |chain| chain.document.chain().id.0);
+        let form = signatures::directive_form(self.state, self.settings, &recipient);
+        let mut signed_directives = Vec::with_capacity(directives.len());
+        for directive in directives {
+            let attached_owner_changes = if is_peer_list(&directive) {
+                std::mem::take(&mut owner_changes)
+            } else {
+                Vec::new()
+            };
+
+            sent.number += 1;
+            let unsigned = SignedDirective::unsigned(chain_id, recipient, sent.number, directive);
+            let signature = self
+                .settings
+                .authority
+                .sign(&unsigned.signable().bytes(form));
+            signed_directives.push(SignedDirective {
+                signature,
+                appointment: self.settings.appointment.clone(),
+                owner_changes: attached_owner_changes,
+                ..unsigned
+            });
+        }
+        Some((signed_directives, sent))
     }
 
-    /// Closes a stream: a hint, never proof that the node ended.
+    /// Records that a stream has closed. That suggests, but never proves, that the node has exited.
     pub(crate) fn close(&mut self, stream: &ControlStream) {
         if let Some(node) = self.state.nodes.all().get(&stream.label)
             && node.live.stream == stream.number
@@ -263,8 +297,8 @@ impl Streams<'_> {
         }
     }
 
-    /// Checks and records a node's answer to a directive. Returns what the answer says of a recovery, and
-    /// why the node did not carry out the directive, if it did not.
+    /// Checks and logs a node's answer to a directive. If the answer concerns a recovery, returns
+    /// that part, with the node's reason if it refused the directive.
     pub(crate) fn answer(
         &mut self,
         signed: Signed,
@@ -274,24 +308,27 @@ impl Streams<'_> {
             .nodes
             .count(self.out.at.now, &signed.key, signed.counter)?;
         self.state.nodes.speaks_for(&signed.key, &answer.node_id)?;
+
         let refusal = answer.refusal;
         notices::check("refusal", refusal.as_ref())?;
-        let survey = answer
-            .recovery
-            .as_ref()
-            .and_then(|all| all.seal_preview.as_ref());
-        notices::check("veto", survey.and_then(|survey| survey.veto.as_ref()))?;
-        let generation = self.state.generation;
-        let starts = &self.recovery.memory().starts;
-        if let Some(recovery) = &answer.recovery
-            && !is_credible(recovery, starts, generation)
-        {
-            return Err(CallRefusal::Invalid {
-                field: "recovery",
-                fault: RequestFieldFault::NotCredible,
+
+        if let Some(recovery) = &answer.recovery {
+            let seal_preview = recovery.seal_preview.as_ref();
+            notices::check(
+                "veto",
+                seal_preview.and_then(|preview| preview.veto.as_ref()),
+            )?;
+
+            let known_starts = &self.recovery.memory().starts;
+            if !is_credible(recovery, known_starts, self.state.generation) {
+                return Err(CallRefusal::Invalid {
+                    field: "recovery",
+                    fault: RequestFieldFault::NotCredible,
+                }
+                .into());
             }
-            .into());
         }
+
         match &refusal {
             None => {
                 tracing::debug!(node = %answer.node_id, number = answer.number, "order carried out");
@@ -309,23 +346,33 @@ impl Streams<'_> {
     }
 }
 
-/// Whether the starts and ballots that a node reports are possible, given the known ones and the generation of this authority.
-/// A thief of an earlier key may have used every counter of its generation, with any number of attempts.
-fn is_credible(answer: &RecoveryAnswer, known: &[RegistryStart], generation: u64) -> bool {
-    let earlier = max_counter_before_generation(generation);
-    let newest = known
+/// Returns whether the registry starts and ballots that a node reports are plausible.
+///
+/// A takeover continues above the reported numbers, so a lying node could otherwise exhaust them.
+/// Numbers from before this authority's `generation` are always plausible: a thief of an earlier
+/// key may have used every counter of that key's generation, with any number of attempts.
+fn is_credible(answer: &RecoveryAnswer, known_starts: &[RegistryStart], generation: u64) -> bool {
+    let last_of_earlier_generations = max_counter_before_generation(generation);
+    let last_of_this_generation = max_counter_before_generation(generation.saturating_add(1));
+    let highest_known_counter = known_starts
         .iter()
         .map(|start| start.counter)
-        .fold(earlier, u64::max);
-    let staged = answer.staged.as_ref().map(|staged| staged.ballot);
-    let ballots = || answer.promised.into_iter().chain(staged);
-    let mut starts = answer
+        .fold(last_of_earlier_generations, u64::max);
+    let counters_left = last_of_this_generation.saturating_sub(highest_known_counter);
+    let max_credible_counter = highest_known_counter + counters_left / COUNTER_GAP_DIVISOR;
+
+    let staged_ballot = answer.staged.as_ref().map(|staged| staged.ballot);
+    let ballots = || answer.promised.into_iter().chain(staged_ballot);
+
+    let are_starts_credible = answer
         .newest_registry_start
         .into_iter()
-        .chain(ballots().map(|b| b.start));
-    let left = max_counter_before_generation(generation.saturating_add(1)).saturating_sub(newest);
-    starts.all(|start| start.counter <= newest + left / MISSED_SHARE)
-        && ballots().all(|b| b.attempt <= MAX_ATTEMPTS || b.start.counter <= earlier)
+        .chain(ballots().map(|ballot| ballot.start))
+        .all(|start| start.counter <= max_credible_counter);
+    let are_attempts_credible = ballots().all(|ballot| {
+        ballot.attempt <= MAX_ATTEMPTS || ballot.start.counter <= last_of_earlier_generations
+    });
+    are_starts_credible && are_attempts_credible
 }
 
 #[cfg(test)]

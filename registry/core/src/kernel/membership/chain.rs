@@ -1,4 +1,11 @@
 //! The chain as the registry knows it: its genesis and its epoch records.
+//!
+//! A planned record takes force when a final block *carries* it. Until then the newest signed
+//! record is *pending*. Signing a newer record *replaces* the pending one, but cannot recall it: a
+//! block may still carry the replaced record until it expires.
+//!
+//! The *lineage* is the sequence of records that actually took force, each naming the hash of its
+//! predecessor. Void records are in the store, but not in the lineage.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,22 +31,23 @@ use crate::{
     kernel::{recovery::Epochs, settings::CoreSettings},
 };
 
-/// Blocks within which a planned record must be carried, counted from the head when the record is signed;
-/// afterwards it is void. Far more than needed.
+/// Number of blocks within which a block must carry a planned record, counted from the head when
+/// the record is signed. Afterwards the record is void. It normally needs far fewer.
 pub const RECORD_LIFETIME_BLOCKS: u64 = 1_000;
-/// Most blocks per second that a chain makes: for so many more blocks a record lives while its change must be known
-/// before the validators vote for it.
+/// Upper bound on a chain's block rate. It converts the time that a record must wait, such as the
+/// change delay, into additional blocks of lifetime.
 const MAX_BLOCKS_PER_SECOND: u64 = 100;
-/// Further lifetime of a record that owners must approve: a day at the highest rate of blocks.
-const APPROVAL_BLOCKS: u64 = 86_400 * MAX_BLOCKS_PER_SECOND;
-/// A record that no block has carried within this time may be replaced: a block carries it at once if the validators
-/// agree to it.
+/// Additional lifetime of a record that owners must approve: a day at the highest block rate.
+const APPROVAL_LIFETIME_BLOCKS: u64 = 86_400 * MAX_BLOCKS_PER_SECOND;
+/// A record that no block has carried within this time may be replaced. If the validators agree to
+/// a record, a block carries it at once.
 pub const RECORD_TIMEOUT: Now = Now::from_secs(3);
-/// The same, once half of the numbers between two epochs is used up ([`MAX_EPOCH_STEP`]): the other half then lasts for
-/// days, in which somebody can look into the disagreement.
+/// Replaces [`RECORD_TIMEOUT`] once replaced records have used half of the numbers that may lie
+/// between two epochs ([`MAX_EPOCH_STEP`]). The other half then lasts for days, in which an
+/// operator can find out why the validators do not agree.
 pub const RECORD_TIMEOUT_LATE: Now = Now::from_secs(600);
-/// A record is given up only when the chain is this many blocks beyond its expiry: the height and the epoch
-/// of a heartbeat are not read in the same instant.
+/// A record is given up only when the chain is this many blocks beyond its expiry, because a node
+/// does not read the height and the epoch of its heartbeat at the same instant.
 const EXPIRY_SLACK_BLOCKS: u64 = 5;
 
 /// The chain, once its genesis is formed.
@@ -53,9 +61,9 @@ pub struct TrackedChain {
     pub records: BTreeMap<Epoch, SignedRecord>,
     /// The validator set of each record.
     sets: ValidatorSets,
-    /// The motion of each proposal, and the epoch that it succeeds.
+    /// For each proposal, the change that it proposes and the epoch that it succeeds.
     motions: BTreeMap<Epoch, (ProposedChange, Epoch)>,
-    /// The epoch that followed each record which was in force.
+    /// For the hash of each record whose epoch has ended, the epoch that followed it.
     successors: BTreeMap<Hash, Epoch>,
     /// The owners of the epochs up to the one in force.
     pub tenures: Tenures,
@@ -63,25 +71,28 @@ pub struct TrackedChain {
     named: BTreeMap<PublicKey, SeatSpan>,
     /// The newest restart record.
     last_restart: Option<Epoch>,
-    /// Blocks that recovery and forced records made final.
+    /// Height and hash of the blocks that recovery and forced records made final.
     bases: BTreeSet<(Height, Hash)>,
     /// Validators of the epoch in force.
     pub validators: ValidatorSet,
+    /// The last epoch that began with accepted data loss; 0 if none did.
     timeline: Epoch,
-    /// Forks that the records up to the epoch in force activate.
+    /// Forks that the records of the lineage activate.
     pub forks: ForkSchedule,
-    /// Parameters that the genesis and those records set.
+    /// Parameters that the genesis and the records of the lineage set.
     pub params: ParamsSchedule,
-    /// The last parameter record among those records.
+    /// The last parameter record in the lineage.
     pub params_epoch: Option<Epoch>,
-    /// Highest version of those records; 0 without any.
+    /// Highest version of the parameter records in the lineage; 0 if there are none.
     pub params_version: u32,
-    /// Whether those records reach back to the genesis. After a restart from a snapshot they do not.
+    /// Whether the lineage reaches back to the genesis. After a restart from a snapshot it does
+    /// not.
     pub has_all_records: bool,
-    /// Whether the oldest of those records is a restart in the short form: a record that this store lacks has adopted it.
+    /// Whether the lineage starts with a restart record that is signed in the short form. An
+    /// earlier record, which this store lacks, must then have enabled that form.
     restarted_short: bool,
-    /// The newest signed record, if it is not in force yet. Planned ones that it replaced may still be carried by a
-    /// block: see [`Self::waiting`].
+    /// The newest signed record, if it is not in force yet. A block may still carry the planned
+    /// records that it replaced: see [`Self::waiting`].
     pub pending: Option<SignedRecord>,
     /// When this process signed the pending record.
     pub pending_since: Now,
@@ -117,7 +128,7 @@ pub struct ChainReport {
     pub record: Option<Hash>,
 }
 
-/// What the nodes' reports of the epoch mean, taken together.
+/// What has become of the pending record, according to the nodes' reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EpochNews {
     /// The pending record, or one that it replaced, is in force.
@@ -127,7 +138,7 @@ pub enum EpochNews {
 }
 
 impl TrackedChain {
-    /// Returns the chain of a genesis document and its signed record.
+    /// Creates the chain from its genesis document and the signed record of its first epoch.
     pub fn new(document: GenesisDocument, record: SignedRecord) -> Self {
         let rule = document.axolotl().quorum;
         let validators = ValidatorSet::new(&document.chain(), &record.record, rule);
@@ -136,7 +147,7 @@ impl TrackedChain {
         let named = members.map(|member| (member.public_key, SeatSpan::of(number)));
 
         Self {
-            sets: [(record.record.number, validators.clone())].into(),
+            sets: [(number, validators.clone())].into(),
             named: named.collect(),
             last_restart: (record.record.kind == RecordKind::Restart).then_some(number),
             bases: BTreeSet::new(),
@@ -151,7 +162,7 @@ impl TrackedChain {
             restarted_short: false,
             timeline: Epoch(0),
             document,
-            records: [(record.record.number, record)].into(),
+            records: [(number, record)].into(),
             validators,
             forks: ForkSchedule::default(),
             pending: None,
@@ -159,155 +170,201 @@ impl TrackedChain {
         }
     }
 
-    /// Adds a record that was signed after the genesis.
-    pub fn add(&mut self, record: SignedRecord) {
-        let rule = self.validators.rule();
-        let set = ValidatorSet::new(&self.document.chain(), &record.record, rule);
+    /// Adds a record that was signed after the genesis, or replaces the one with its number.
+    pub fn add(&mut self, signed: SignedRecord) {
+        let record = &signed.record;
+        let number = record.number;
+        let set = ValidatorSet::new(&self.document.chain(), record, self.validators.rule());
 
-        let number = record.record.number;
         for member in set.members() {
-            let span = self.named.entry(member.public_key);
-            let span = span.or_insert(SeatSpan::of(number));
+            let span = self
+                .named
+                .entry(member.public_key)
+                .or_insert(SeatSpan::of(number));
             span.first = span.first.min(number);
             span.last = span.last.max(number);
         }
-        if record.record.kind == RecordKind::Restart {
+        if record.kind == RecordKind::Restart {
             self.last_restart = self.last_restart.max(Some(number));
         }
+        self.sets.insert(number, set);
 
-        self.sets.insert(record.record.number, set);
-        let old = self
+        let predecessor = self
             .sets
             .values()
-            .rfind(|old| old.record_hash() == record.record.succeeds);
-        match old.and_then(|old| Some((ProposedChange::of(old, &record.record)?, old.epoch()))) {
-            Some(motion) => self.motions.insert(record.record.number, motion),
-            None => self.motions.remove(&record.record.number),
-        };
-        if let Some(handover) = &record.record.handover {
-            self.bases
-                .insert((record.record.base_height, handover.base));
+            .rfind(|set| set.record_hash() == record.succeeds);
+        if let Some(predecessor) = predecessor
+            && let Some(change) = ProposedChange::of(predecessor, record)
+        {
+            self.motions.insert(number, (change, predecessor.epoch()));
+        } else {
+            // This record is no proposal, but it may replace one with the same number.
+            self.motions.remove(&number);
         }
-        self.records.insert(record.record.number, record);
+
+        if let Some(handover) = &record.handover {
+            self.bases.insert((record.base_height, handover.base));
+        }
+        self.records.insert(number, signed);
     }
 
-    /// Puts a signed record into force. None is pending any more: a block that carried another one is on no chain.
+    /// Puts a signed record into force, and recomputes everything that follows from the lineage.
     pub fn enter(&mut self, epoch: Epoch) {
         if let Some(set) = self.sets.get(&epoch) {
             self.validators = set.clone();
         }
+
+        // Any other pending record succeeds the epoch that just ended, so no block can carry it.
         self.pending = None;
+
         self.successors = self
-            .succession()
+            .lineage()
             .map(|record| (record.succeeds, record.number))
             .collect();
-        let mut records = self.records.range(..=self.validators.epoch());
-        let loss = records.rfind(|(_, signed)| {
-            matches!(signed.record.kind, RecordKind::Forced | RecordKind::Restart)
-        });
-        self.timeline = loss.map(|(number, _)| *number).unwrap_or_default();
-        self.tenures = Tenures::of(self.succession());
+        self.tenures = Tenures::of(self.lineage());
+
+        let last_data_loss = self
+            .records
+            .range(..=self.validators.epoch())
+            .rfind(|(_, signed)| {
+                matches!(signed.record.kind, RecordKind::Forced | RecordKind::Restart)
+            });
+        self.timeline = last_data_loss
+            .map(|(number, _)| *number)
+            .unwrap_or_default();
+
         self.forks = self.forks_in_force();
         (self.params, self.params_epoch) = self.params_in_force();
-        let changes = self.succession().filter_map(|record| record.kind.params());
-        self.params_version = changes.map(ParamsChange::version).max().unwrap_or(0);
-        let first = self.succession().last().map(|record| record.number);
-        self.has_all_records = first == Some(Epoch(0));
-        let oldest = first.and_then(|number| self.records.get(&number));
-        self.restarted_short = oldest.is_some_and(|signed| {
-            let appointed = signed.appointment.as_ref().map(|one| one.key);
-            let key = appointed.or(self.authorities.genesis_key);
-            signed.record.kind == RecordKind::Restart
-                && key.and_then(|key| signed.form(&self.document.chain(), &key))
-                    == Some(SignatureForm::Short)
-        });
+        self.params_version = self
+            .lineage()
+            .filter_map(|record| record.kind.params())
+            .map(ParamsChange::version)
+            .max()
+            .unwrap_or(0);
+
+        let oldest_epoch = self.lineage().last().map(|record| record.number);
+        self.has_all_records = oldest_epoch == Some(Epoch(0));
+        self.restarted_short = oldest_epoch
+            .and_then(|number| self.records.get(&number))
+            .is_some_and(|signed| self.is_short_form_restart(signed));
     }
 
-    /// Whether the chain has adopted the short form of signatures.
+    /// Returns whether a record is a restart whose signature has the short form.
+    fn is_short_form_restart(&self, signed: &SignedRecord) -> bool {
+        if signed.record.kind != RecordKind::Restart {
+            return false;
+        }
+
+        let appointed_key = signed
+            .appointment
+            .as_ref()
+            .map(|appointment| appointment.key);
+        let Some(signer) = appointed_key.or(self.authorities.genesis_key) else {
+            return false;
+        };
+        signed.form(&self.document.chain(), &signer) == Some(SignatureForm::Short)
+    }
+
+    /// Returns whether the chain has adopted the short form of signatures.
     pub fn signs_short(&self) -> bool {
         self.params.newest().short_signatures || self.restarted_short
     }
 
-    /// Returns the bytes of a new record that the authority signs.
+    /// Returns the bytes that the authority must sign for a new record.
     pub fn message_of(&self, record: &EpochRecord) -> Vec<u8> {
         let form = SignatureForm::short_if(self.signs_short() || record.enables_short_form());
         record.signable(&self.document.chain()).bytes(form)
     }
 
-    /// Returns the records from the one in force down to the genesis, without those that came to nothing.
-    fn succession(&self) -> impl Iterator<Item = &EpochRecord> {
-        let mut wanted = self.validators.record_hash();
+    /// Returns the records that took force, from the current one back to the oldest in the store.
+    fn lineage(&self) -> impl Iterator<Item = &EpochRecord> {
+        let mut next_hash = self.validators.record_hash();
         let sets = self.sets.range(..=self.validators.epoch()).rev();
         sets.filter_map(move |(epoch, set)| {
             let signed = self.records.get(epoch)?;
-            if set.record_hash() != wanted {
+            if set.record_hash() != next_hash {
                 return None;
             }
-            wanted = signed.record.succeeds;
+            next_hash = signed.record.succeeds;
             Some(&signed.record)
         })
     }
 
-    /// Returns the forks that the records up to the one in force activate.
+    /// Returns the forks that the records of the lineage activate.
     fn forks_in_force(&self) -> ForkSchedule {
-        let changes = self.succession().filter_map(|record| match record.kind {
-            RecordKind::Fork(change) => {
-                Some((change, Height(record.base_height.0.saturating_add(1))))
-            }
-            _ => None,
-        });
-        let changes: Vec<(ForkChange, Height)> = changes.collect();
-        let of_genesis = Fork::of_genesis(&self.document);
+        // Nodes checked each change at the height of the block that carried it. The store does not
+        // know that height, so use the lowest possible one.
+        let changes_newest_first: Vec<(ForkChange, Height)> = self
+            .lineage()
+            .filter_map(|record| match record.kind {
+                RecordKind::Fork(change) => {
+                    Some((change, Height(record.base_height.0.saturating_add(1))))
+                }
+                _ => None,
+            })
+            .collect();
+
+        let genesis_fork = Fork::of_genesis(&self.document);
         let mut forks = ForkSchedule::default();
-        for (change, height) in changes.into_iter().rev() {
-            // The blocks judged it at the height that carried it, which is not on record here.
+        for (change, height) in changes_newest_first.into_iter().rev() {
             forks = forks
-                .with_change(change, height, of_genesis)
+                .with_change(change, height, genesis_fork)
                 .unwrap_or(forks);
         }
         forks
     }
 
-    /// Returns the parameters that the records up to the one in force set, and the last of these records.
+    /// Returns the parameters that the lineage sets, and the number of its last parameter record.
     fn params_in_force(&self) -> (ParamsSchedule, Option<Epoch>) {
-        let changes = self
-            .succession()
-            .filter_map(|record| Some((record.number, record.kind.params()?)));
-        let changes: Vec<(Epoch, &ParamsChange)> = changes.collect();
-        let first = ParamsSchedule::from(ChainParams::of_genesis(&self.document));
-        // Values without a height came with their epoch, whichever block carried the record.
-        let apply = |schedule: ParamsSchedule, (_, change): &(Epoch, &ParamsChange)| {
-            schedule.with_change_unchecked(change, Height(0))
-        };
-        let last = changes.first().map(|(epoch, _)| *epoch);
-        (changes.iter().rev().fold(first, apply), last)
+        let changes_newest_first: Vec<(Epoch, &ParamsChange)> = self
+            .lineage()
+            .filter_map(|record| Some((record.number, record.kind.params()?)))
+            .collect();
+
+        // The height of the block that carried a record is unknown here, and does not matter: a
+        // change that names no height is in force once its epoch is.
+        let mut params = ParamsSchedule::from(ChainParams::of_genesis(&self.document));
+        for (_, change) in changes_newest_first.iter().rev() {
+            params = params.with_change_unchecked(change, Height(0));
+        }
+
+        let last_epoch = changes_newest_first.first().map(|(epoch, _)| *epoch);
+        (params, last_epoch)
     }
 
-    /// Returns the proposal with this number.
+    /// Returns the proposal with this number, and its outcome.
     pub fn proposal(&self, epoch: Epoch) -> Option<TrackedProposal<'_>> {
-        let (motion, old) = self.motions.get(&epoch)?;
-        let (signed, old) = (self.records.get(&epoch)?, self.sets.get(old)?);
-        let carried = self
+        let (change, old_epoch) = self.motions.get(&epoch)?;
+        let signed = self.records.get(&epoch)?;
+        let old_set = self.sets.get(old_epoch)?;
+
+        let successor = self
             .successors
             .get(&signed.record.succeeds)
-            .and_then(|epoch| self.records.get(epoch));
-        let next = self
+            .and_then(|number| self.records.get(number))
+            .map(|successor| &successor.record);
+        let next_change = self
             .motions
             .range(epoch..)
             .nth(1)
-            .map(|(_, (motion, _))| motion);
-        let recovers = self
+            .map(|(_, (next_change, _))| next_change);
+
+        // While a recovery's record is pending, `waiting` returns nothing. The proposal then stays
+        // open until that record is in force and determines the outcome.
+        let is_recovery_pending = self
             .pending
             .as_ref()
             .is_some_and(|pending| pending.record.kind.takes_effect_between_blocks());
-        let is_tracked = recovers || self.waiting().any(|waiting| waiting.record.number == epoch);
-        let open = TrackedProposal {
+        let may_still_be_carried =
+            is_recovery_pending || self.waiting().any(|waiting| waiting.record.number == epoch);
+
+        let proposal = TrackedProposal {
             signed,
-            old,
-            motion,
+            old: old_set,
+            motion: change,
             fate: ProposalOutcome::Open,
         };
-        Some(open.judged(carried.map(|carried| &carried.record), next, is_tracked))
+        Some(proposal.judged(successor, next_change, may_still_be_carried))
     }
 
     /// Returns all proposals, newest first.
@@ -318,46 +375,49 @@ impl TrackedChain {
             .filter_map(|epoch| self.proposal(*epoch))
     }
 
-    /// Returns the proposal, or the withdrawal, that waits for a block. A change of the validators may have been signed since.
+    /// Returns the proposal, or the withdrawal, that waits for a block. It need not be the pending
+    /// record: a change of the validators may have been signed since.
     pub fn open_proposal(&self) -> Option<TrackedProposal<'_>> {
         self.proposals()
             .next()
             .filter(|proposal| proposal.fate == ProposalOutcome::Open)
     }
 
-    /// Returns that proposal, if it is a parameter record.
+    /// Returns the open proposal, if it is a parameter record.
     pub fn waiting_params(&self) -> Option<(&EpochRecord, &ParamsChange)> {
         let record = &self.open_proposal()?.signed.record;
         Some((record, record.kind.params()?))
     }
 
-    /// Returns the records after an epoch that changed who may appoint the registry, oldest first.
+    /// Returns the records above epoch `after` that changed the owners, oldest first. The owners
+    /// decide who may appoint the registry.
     pub fn owner_changes(&self, after: Epoch) -> Vec<&SignedRecord> {
-        let epochs: BTreeSet<Epoch> = self.successors.values().copied().collect();
-        let pairs = epochs
-            .iter()
-            .zip(epochs.iter().skip(1))
-            .filter(|(_, epoch)| **epoch > after);
-        pairs
-            .filter_map(|(old, epoch)| {
+        let lineage_epochs: BTreeSet<Epoch> = self.successors.values().copied().collect();
+        let consecutive_epochs = lineage_epochs.iter().zip(lineage_epochs.iter().skip(1));
+
+        consecutive_epochs
+            .filter(|(_, epoch)| **epoch > after)
+            .filter_map(|(previous_epoch, epoch)| {
                 let signed = self.records.get(epoch)?;
-                changes_owners(self.sets.get(old)?, &signed.record).then_some(signed)
+                let previous_set = self.sets.get(previous_epoch)?;
+                changes_owners(previous_set, &signed.record).then_some(signed)
             })
             .collect()
     }
 
-    /// Returns the newest fork that a node must know to follow the chain, once every signed record is in force.
+    /// Returns the newest fork that a node must know to follow the chain, including the forks of
+    /// records that a block may still carry.
     pub fn newest_fork(&self) -> Fork {
-        let signed = self
+        let upcoming_forks = self
             .waiting()
             .filter_map(|signed| match signed.record.kind {
                 RecordKind::Fork(change) => change.fork(),
                 _ => None,
             });
-        signed.fold(self.forks.newest(), Fork::max)
+        upcoming_forks.fold(self.forks.newest(), Fork::max)
     }
 
-    /// Whether some record names this key as a validator.
+    /// Returns whether any record names this key as a validator.
     pub fn has_named(&self, key: &PublicKey) -> bool {
         self.named.contains_key(key)
     }
@@ -369,12 +429,12 @@ impl TrackedChain {
         Some(&member.node_id)
     }
 
-    /// Whether a restart record has a higher number than `epoch`.
+    /// Returns whether a restart record has a higher number than `epoch`.
     pub(crate) fn has_restart_after(&self, epoch: Epoch) -> bool {
         self.last_restart > Some(epoch)
     }
 
-    /// Whether some record names a validator with this label.
+    /// Returns whether any record names a validator with this label.
     pub fn has_labelled(&self, label: &NodeId) -> bool {
         self.sets
             .values()
@@ -382,108 +442,125 @@ impl TrackedChain {
             .any(|member| member.node_id == *label)
     }
 
-    /// Returns the label by which the newest record that names a node calls it.
+    /// Returns the label of the node with this key and volume, from the newest record naming it.
     pub fn label_of(&self, key: &PublicKey, volume: VolumeId) -> Option<&NodeId> {
-        let records = self.records.values().rev();
-        let mut members = records.flat_map(|signed| &signed.record.members);
-        let member = members.find(|member| (member.public_key, member.volume_id) == (*key, volume));
-        member.map(|member| &member.node_id)
+        self.records
+            .values()
+            .rev()
+            .flat_map(|signed| &signed.record.members)
+            .find(|member| member.public_key == *key && member.volume_id == volume)
+            .map(|member| &member.node_id)
     }
 
-    /// Returns the planned records that a block may still carry, in ascending order: the pending one, and those that it
-    /// replaced and that had not expired then.
+    /// Returns the planned records that a block may still carry, in ascending order: the pending
+    /// one, and those that it replaced before they had expired. Returns none unless a planned
+    /// record is pending.
     pub fn waiting(&self) -> impl Iterator<Item = &SignedRecord> {
-        let pending = self.pending.as_ref().map(|signed| &signed.record);
-        let base = pending
-            .filter(|record| record.kind.is_planned())
-            .map(|record| record.base_height);
+        // The base of the pending record is the head at the time of its signing.
+        let pending_base = match &self.pending {
+            Some(pending) if pending.record.kind.is_planned() => Some(pending.record.base_height),
+            _ => None,
+        };
+
         let in_force = &self.validators;
         let may_be_carried = move |record: &EpochRecord| {
             record.kind.is_planned()
                 && record.succeeds == in_force.record_hash()
-                && base.is_some_and(|base| record.expiry_height > Some(base))
+                && pending_base.is_some_and(|base| record.expiry_height > Some(base))
         };
-        let above = self
-            .records
+        self.records
             .range(in_force.epoch()..)
-            .map(|(_, signed)| signed);
-        above.filter(move |signed| may_be_carried(&signed.record))
+            .map(|(_, signed)| signed)
+            .filter(move |signed| may_be_carried(&signed.record))
     }
 
-    /// Returns the members of every record that may take force: the pending one, and those that it replaced.
+    /// Returns the members of every record that may take force: the pending one, and those that it
+    /// replaced. A member may appear more than once.
     pub fn called(&self) -> impl Iterator<Item = &Member> {
         let records = self.pending.iter().chain(self.waiting());
         records.flat_map(|signed| &signed.record.members)
     }
 
-    /// Returns the owners in force, then those that are proposed.
+    /// Returns the owners in force, and then those of the newest proposal, if that changes the
+    /// owners and may still take effect.
     pub fn ownerships(&self) -> impl Iterator<Item = &Ownership> {
-        let proposed = self.proposals().take(1).filter(|proposal| {
-            proposal.is_alive() && matches!(proposal.motion, ProposedChange::Owners { .. })
-        });
-        let proposed = proposed.filter_map(|proposal| proposal.signed.record.ownership.as_deref());
+        let proposed = self
+            .proposals()
+            .take(1)
+            .filter(|proposal| {
+                proposal.is_alive() && matches!(proposal.motion, ProposedChange::Owners { .. })
+            })
+            .filter_map(|proposal| proposal.signed.record.ownership.as_deref());
         self.validators.ownership().into_iter().chain(proposed)
     }
 
-    /// Whether the charter bars a node, or the owner of its last seat has revoked it.
+    /// Returns whether the charter bars a node, or the owner of its last seat has revoked it.
     pub fn bars(&self, node: &PublicKey) -> bool {
         self.validators
             .ownership()
-            .is_some_and(|owned| owned.is_barred(node, self.tenures.seats.get(node)))
+            .is_some_and(|ownership| ownership.is_barred(node, self.tenures.seats.get(node)))
     }
 
-    /// Returns the pending record if it waits for its signature.
+    /// Returns the pending record if it waits for the external signer.
     pub fn unsigned(&self) -> Option<&SignedRecord> {
         let pending = self.pending.as_ref();
         pending.filter(|signed| signed.signature.is_missing())
     }
 
-    /// Returns when the pending record may be replaced: not before it is signed, or the numbers would be used up while nobody
-    /// signs.
+    /// Returns when the pending record may be replaced.
     pub fn replaceable_at(&self) -> Now {
+        // Each replacement uses up an epoch number. Wait for the signature, or the numbers would
+        // run out while the signer is unavailable.
         if self.unsigned().is_some() {
             return Now::MAX;
         }
-        let newest = self.records.keys().next_back().copied().unwrap_or_default();
-        let used = newest.0.saturating_sub(self.validators.epoch().0);
-        let timeout = match used < MAX_EPOCH_STEP / 2 {
-            true => RECORD_TIMEOUT,
-            false => RECORD_TIMEOUT_LATE,
+
+        let highest_number = self.records.keys().next_back().copied().unwrap_or_default();
+        let used_numbers = highest_number.0.saturating_sub(self.validators.epoch().0);
+        let timeout = if used_numbers < MAX_EPOCH_STEP / 2 {
+            RECORD_TIMEOUT
+        } else {
+            RECORD_TIMEOUT_LATE
         };
         self.pending_since + timeout
     }
 
-    /// Returns the epochs and records as a recovery sees them.
+    /// Returns the view of the epochs and records that a recovery needs.
     pub fn epochs(&self) -> Epochs<'_> {
-        let mut planned = self.waiting().map(|signed| signed.record.number);
-        let first = planned.next();
-        let signed = self.pending.as_ref().map(|signed| &signed.record);
+        let mut planned_epochs = self.waiting().map(|signed| signed.record.number);
+        let oldest_planned = planned_epochs.next();
+        let newest_planned = planned_epochs.last().or(oldest_planned);
+        let pending_recovery = self
+            .pending
+            .as_ref()
+            .filter(|signed| signed.record.kind.takes_effect_between_blocks())
+            .map(|signed| signed.record.number);
+
         Epochs {
             chain: self.document.chain(),
             sets: &self.sets,
             origin: self.document.origin(),
             bases: &self.bases,
             in_force: self.validators.epoch(),
-            planned: planned.last().or(first),
-            first_planned: first,
-            signed: signed
-                .filter(|record| record.kind.takes_effect_between_blocks())
-                .map(|record| record.number),
+            planned: newest_planned,
+            first_planned: oldest_planned,
+            signed: pending_recovery,
             authorities: &self.authorities,
         }
     }
 
-    /// Returns the newest recovery or forced record up to the epoch in force. Members that come back
-    /// from an earlier epoch receive it.
+    /// Returns the newest signed recovery, forced or restart record up to the epoch in force. It is
+    /// sent to members that return from an earlier epoch.
     pub fn newest_recovery(&self) -> Option<&SignedRecord> {
-        let records = self.records.range(..=self.validators.epoch());
-        let mut records = records.map(|(_, signed)| signed).rev();
-        records.find(|signed| {
-            signed.record.kind.takes_effect_between_blocks() && !signed.signature.is_missing()
-        })
+        self.records
+            .range(..=self.validators.epoch())
+            .map(|(_, signed)| signed)
+            .rfind(|signed| {
+                signed.record.kind.takes_effect_between_blocks() && !signed.signature.is_missing()
+            })
     }
 
-    /// Returns the ended epochs from one on, each with the record that succeeded it.
+    /// Returns the sets of the ended epochs from `epoch` on, each with the record that ended it.
     pub(crate) fn ended_since(
         &self,
         epoch: Epoch,
@@ -492,7 +569,7 @@ impl TrackedChain {
         sets.filter_map(|(_, set)| self.with_successor(set))
     }
 
-    /// As [`Self::ended_since`], for the epochs in which a key had a seat.
+    /// Works like [`Self::ended_since`], but returns only the epochs in which `key` had a seat.
     pub(crate) fn ended_with_seat(
         &self,
         key: PublicKey,
@@ -515,19 +592,21 @@ impl TrackedChain {
         Some((set, self.records.get(number)?))
     }
 
-    /// Whether a quorum of a certificate's own epoch has signed it, even if that epoch has ended.
+    /// Returns whether a quorum of a certificate's own epoch has signed it. That epoch may have
+    /// ended.
     pub(crate) fn is_certified(&self, certificate: &CommitCertificate) -> bool {
         self.sets
             .get(&certificate.epoch)
             .is_some_and(|set| certificate.verify(&self.document.chain(), set).is_ok())
     }
 
-    /// Returns the last epoch that began with an accepted loss; 0 without any.
+    /// Returns the last epoch that began with accepted data loss; 0 if none did.
     pub fn timeline(&self) -> Epoch {
         self.timeline
     }
 
-    /// Whether a recovery brought the epoch in force, and that epoch has finalised nothing up to `head`.
+    /// Returns whether a recovery started the epoch in force, and that epoch has finalised no block
+    /// up to `head`.
     pub fn awaits_first_block(&self, head: Height) -> bool {
         self.record().is_some_and(|signed| {
             signed.record.kind.takes_effect_between_blocks() && head <= signed.record.base_height
@@ -539,8 +618,9 @@ impl TrackedChain {
         self.records.get(&self.validators.epoch())
     }
 
-    /// Signs the record of the next epoch. Its number is above every one that was ever signed. Returns `None` when the
-    /// pending record names the same members and owners, or needs no block.
+    /// Signs a planned record with these members and owners, under a number that was never used.
+    /// Returns `None` if a recovery's record is pending, or if the pending record already makes the
+    /// same change.
     pub fn sign_next(
         &self,
         members: Vec<Member>,
@@ -549,63 +629,66 @@ impl TrackedChain {
         settings: &CoreSettings,
     ) -> Option<SignedRecord> {
         let record = self.next_record(RecordKind::Planned, members, ownership, head, settings);
-        // A proposal may wait for an approval that never comes.
-        let has_them = |pending: &EpochRecord| {
+
+        if let Some(SignedRecord {
+            record: pending, ..
+        }) = &self.pending
+        {
+            // A pending change of the rules is no substitute for the new record, even with the same
+            // members, if it waits for an approval: that approval may never come.
             let awaits_approval = pending.kind.params().is_some()
                 || (pending.kind.changes_rules() && record.ownership.is_some());
-            (&pending.members, &pending.ownership) == (&record.members, &record.ownership)
-                && !awaits_approval
-        };
-        let pending = self.pending.as_ref().map(|signed| &signed.record);
-        if pending
-            .is_some_and(|pending| pending.kind.takes_effect_between_blocks() || has_them(pending))
-        {
-            return None;
+            let has_same_seats =
+                pending.members == record.members && pending.ownership == record.ownership;
+            if pending.kind.takes_effect_between_blocks() || (has_same_seats && !awaits_approval) {
+                return None;
+            }
         }
+
         Some(settings.sign(&self.message_of(&record), record))
     }
 
-    /// Signs a record that changes the forks or parameters of the chain, and no validator. Returns `None` while a change of the
-    /// validators is pending, which only a withdrawal does not wait for.
+    /// Signs a record that changes the forks or parameters of the chain, and no validator.
+    ///
+    /// Returns `None` if the pending record must not be replaced. A withdrawal may replace any
+    /// signed planned record, and other changes may replace only a signed parameter record.
     pub fn sign_rules(
         &self,
         kind: RecordKind,
         head: Height,
         settings: &CoreSettings,
     ) -> Option<SignedRecord> {
-        let may_follow = |pending: &SignedRecord| {
-            !pending.signature.is_missing()
-                && match kind {
-                    RecordKind::Params(ParamsChange::Withdraw) => pending.record.kind.is_planned(),
-                    _ => pending.record.kind.params().is_some(),
-                }
-        };
-        if !self.pending.as_ref().is_none_or(may_follow) {
-            return None;
+        if let Some(pending) = &self.pending {
+            let may_replace_pending = match kind {
+                RecordKind::Params(ParamsChange::Withdraw) => pending.record.kind.is_planned(),
+                _ => pending.record.kind.params().is_some(),
+            };
+            if pending.signature.is_missing() || !may_replace_pending {
+                return None;
+            }
         }
+
+        let members = self.validators.members().to_vec();
         let ownership = self
             .validators
             .ownership()
-            .map(|owned| Box::new(owned.for_next_epoch()));
-        let record = self.next_record(
-            kind,
-            self.validators.members().to_vec(),
-            ownership,
-            head,
-            settings,
-        );
+            .map(|ownership| Box::new(ownership.for_next_epoch()));
+        let record = self.next_record(kind, members, ownership, head, settings);
         Some(settings.sign(&self.message_of(&record), record))
     }
 
-    /// Returns the height from which a record that is signed now is void.
-    fn expiry(&self, kind: &RecordKind, head: Height) -> Height {
-        let delay = self.document.axolotl().change_delay().as_secs();
-        let mut lifetime = RECORD_LIFETIME_BLOCKS + delay * MAX_BLOCKS_PER_SECOND;
+    /// Returns the height from which a record of this kind is void, if it is signed at `head`.
+    fn expiry_height(&self, kind: &RecordKind, head: Height) -> Height {
+        let change_delay_secs = self.document.axolotl().change_delay().as_secs();
+        let mut lifetime_blocks =
+            RECORD_LIFETIME_BLOCKS + change_delay_secs * MAX_BLOCKS_PER_SECOND;
         if kind.changes_rules() && self.validators.ownership().is_some() {
-            lifetime += APPROVAL_BLOCKS;
+            lifetime_blocks += APPROVAL_LIFETIME_BLOCKS;
         }
-        // Once a height has come, no block may carry the record that names it, nor cancel that.
-        let void_from = match kind {
+
+        // A record that schedules or cancels a change must be carried before the height at which
+        // that change activates.
+        let activation_height = match kind {
             RecordKind::Fork(ForkChange::Activate(next)) => Some(next.height),
             RecordKind::Fork(ForkChange::Cancel) => self.forks.next.map(|next| next.height),
             RecordKind::Params(ParamsChange::Set(request)) => request.height,
@@ -614,9 +697,10 @@ impl TrackedChain {
             }
             _ => None,
         };
-        Height(head.0 + lifetime).min(void_from.unwrap_or(Height(MAX_HEIGHT)))
+        Height(head.0 + lifetime_blocks).min(activation_height.unwrap_or(Height(MAX_HEIGHT)))
     }
 
+    /// Builds a planned record that succeeds the epoch in force, under the next unused number.
     fn next_record(
         &self,
         kind: RecordKind,
@@ -625,20 +709,22 @@ impl TrackedChain {
         head: Height,
         settings: &CoreSettings,
     ) -> EpochRecord {
-        // Records expire in the order in which they were signed, unless one names a height.
-        let head = self
-            .pending
-            .as_ref()
-            .map_or(head, |pending| head.max(pending.record.base_height));
-        let newest = self.records.keys().next_back().copied().unwrap_or_default();
-        let expiry = self.expiry(&kind, head);
+        // Never use a lower base than the pending record's. Records then expire in the order in
+        // which they were signed, unless one names an activation height.
+        let base_height = match &self.pending {
+            Some(pending) => head.max(pending.record.base_height),
+            None => head,
+        };
+        let highest_number = self.records.keys().next_back().copied().unwrap_or_default();
+        let expiry_height = self.expiry_height(&kind, base_height);
+
         let mut record = EpochRecord {
-            number: Epoch(newest.0 + 1),
+            number: Epoch(highest_number.0 + 1),
             kind,
             succeeds: self.validators.record_hash(),
             members,
-            base_height: head,
-            expiry_height: Some(expiry),
+            base_height,
+            expiry_height: Some(expiry_height),
             handover: None,
             ownership,
         };
@@ -647,90 +733,113 @@ impl TrackedChain {
             self.validators.ownership(),
             settings.appointment.as_deref(),
         );
-        if matches!(
+
+        let may_replace_proposal = matches!(
             record.kind,
             RecordKind::Planned | RecordKind::Params(ParamsChange::Withdraw)
-        ) {
-            let approval =
-                deciding_owners(&self.validators, &record).map_or(0, |_| APPROVAL_BLOCKS);
-            // A proposal that this record replaces may still be carried, and is tracked only while this one is pending.
-            let replaced = self
+        );
+        if may_replace_proposal {
+            let approval_blocks = if deciding_owners(&self.validators, &record).is_some() {
+                APPROVAL_LIFETIME_BLOCKS
+            } else {
+                0
+            };
+            let own_expiry = Height(expiry_height.0 + approval_blocks);
+
+            // A block may still carry a replaced proposal, but the registry watches for that only
+            // while this record is pending. So this record must not expire before those proposals.
+            let latest_proposal_expiry = self
                 .proposals()
-                .take_while(|proposal| proposal.old.epoch() == self.validators.epoch());
-            let inherited = replaced
+                .take_while(|proposal| proposal.old.epoch() == self.validators.epoch())
                 .filter_map(|proposal| proposal.signed.record.expiry_height)
                 .max();
-            record.expiry_height = Some(Height(expiry.0 + approval)).max(inherited);
+            record.expiry_height = Some(own_expiry).max(latest_proposal_expiry);
         }
         record
     }
 
-    /// Returns how many validators must report something before it counts as true: one more than may lie.
-    pub(crate) fn enough(&self, n: usize) -> usize {
-        self.validators.rule().byzantine_faults(n) + 1
+    /// Returns how many of `set_size` validators must report something before it counts as true:
+    /// one more than can be Byzantine.
+    pub(crate) fn enough(&self, set_size: usize) -> usize {
+        self.validators.rule().byzantine_faults(set_size) + 1
     }
 
-    /// Judges the pending record, and those that it replaced, by the heads and epochs that nodes report.
+    /// Determines from the nodes' heads and epochs what has become of the pending record, and of
+    /// those that it replaced. Returns `None` if no record is pending, or its outcome is open.
     pub fn news(&self, reports: &[ChainReport]) -> Option<EpochNews> {
         let pending = self.pending.as_ref()?;
-        let mut records = self.waiting().chain([pending]);
-        if let Some(signed) = records.find(|signed| self.is_entered(&signed.record, reports)) {
-            return Some(EpochNews::InForce(signed.record.number));
+
+        for signed in self.waiting().chain([pending]) {
+            if self.is_reported_in_force(&signed.record, reports) {
+                return Some(EpochNews::InForce(signed.record.number));
+            }
         }
-        let next = &pending.record;
-        let expiry = next.expiry_height?.0 + EXPIRY_SLACK_BLOCKS;
-        let beyond = reports
+
+        // The record is void once enough validators are past its expiry, yet in the old epoch.
+        let void_height = pending.record.expiry_height?.0 + EXPIRY_SLACK_BLOCKS;
+        let validators_past_expiry = reports
             .iter()
             .filter(|report| {
                 self.validators.contains(&report.key)
-                    && report.height.0 >= expiry
+                    && report.height.0 >= void_height
                     && report.epoch == self.validators.epoch()
             })
             .count();
-        let void = beyond >= self.enough(self.validators.len()) && self.unsigned().is_none();
-        void.then_some(EpochNews::Void(next.number))
+        let is_void = validators_past_expiry >= self.enough(self.validators.len())
+            && self.unsigned().is_none();
+        is_void.then_some(EpochNews::Void(pending.record.number))
     }
 
-    /// Returns whether enough members of a record report its epoch.
-    fn is_entered(&self, next: &EpochRecord, reports: &[ChainReport]) -> bool {
-        let hash = next.hash(&self.document.chain());
-        let entered = reports.iter().filter(|report| {
-            let is_next = |member: &Member| member.public_key == report.key;
-            report.epoch == next.number
-                && report.record.is_none_or(|record| record == hash)
-                && next.members.iter().any(is_next)
-        });
-        let entered = entered.count();
-        // A recovery record is in force as soon as it is signed: one node that holds it is enough to
-        // continue, and if that node is the last one left, an operator must be able to continue.
-        let enough = match next.kind.takes_effect_between_blocks() {
-            true => 1,
-            false => self.enough(next.members.len()),
+    /// Returns whether enough members of a record report that they are in its epoch.
+    fn is_reported_in_force(&self, record: &EpochRecord, reports: &[ChainReport]) -> bool {
+        let hash = record.hash(&self.document.chain());
+        let is_member =
+            |key: PublicKey| record.members.iter().any(|member| member.public_key == key);
+        let members_in_epoch = reports
+            .iter()
+            .filter(|report| {
+                report.epoch == record.number
+                    && report.record.is_none_or(|reported| reported == hash)
+                    && is_member(report.key)
+            })
+            .count();
+
+        // A recovery's record needs no block to take effect, so one member that holds it is enough.
+        // If that member is the last one left, an operator must be able to recover from its epoch.
+        let needed = if record.kind.takes_effect_between_blocks() {
+            1
+        } else {
+            self.enough(record.members.len())
         };
-        entered >= enough
+        members_in_epoch >= needed
     }
 
-    /// Returns the highest epoch that more validators report than may lie, if the store lacks its record: the store is
-    /// older than the chain, or somebody else signs with the authority's key.
+    /// Returns the highest unknown epoch that validators report, if more of them report a record
+    /// that the store lacks than can be Byzantine. Either the store is then older than the chain,
+    /// or somebody else signs with the authority key.
     pub fn is_outdated(&self, reports: &[ChainReport]) -> Option<Epoch> {
         let chain = self.document.chain();
-        let is_known = |report: &ChainReport| {
-            let known = self.records.get(&report.epoch);
-            known.is_some_and(|signed| {
-                let is_it = |record| record == signed.record.hash(&chain);
-                report.record.is_none_or(is_it)
+        let is_in_store = |report: &ChainReport| {
+            self.records.get(&report.epoch).is_some_and(|signed| {
+                let has_same_hash = |reported| reported == signed.record.hash(&chain);
+                report.record.is_none_or(has_same_hash)
             })
         };
+
         let in_force = self.validators.epoch();
-        let ahead = reports.iter().filter(|report| {
-            self.validators.contains(&report.key) && report.epoch >= in_force && !is_known(report)
-        });
-        let ahead: Vec<Epoch> = ahead.map(|report| report.epoch).collect();
-        let is_true = ahead.len() >= self.enough(self.validators.len());
-        ahead.into_iter().max().filter(|_| is_true)
+        let unknown_epochs: Vec<Epoch> = reports
+            .iter()
+            .filter(|report| self.validators.contains(&report.key))
+            .filter(|report| report.epoch >= in_force && !is_in_store(report))
+            .map(|report| report.epoch)
+            .collect();
+        if unknown_epochs.len() < self.enough(self.validators.len()) {
+            return None;
+        }
+        unknown_epochs.into_iter().max()
     }
 
-    /// Whether owners or offline keys decide, and not the operator alone.
+    /// Returns whether owners or offline keys govern the chain, and not the operator alone.
     pub fn is_governed(&self) -> bool {
         self.authorities.offline_keys.is_some() || self.validators.ownership().is_some()
     }

@@ -1,4 +1,6 @@
 //! How validators behave in consensus: who leads, whose votes are lost, and who equivocated.
+//!
+//! A *swap* is the replacement of a validator that is running, but whose votes do not arrive.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -15,7 +17,7 @@ use crate::{
     },
 };
 
-/// Shortest time between two such replacements.
+/// Shortest time between two swaps.
 pub const SWAP_INTERVAL: Duration = Duration::from_secs(600);
 
 /// What validators have reported about one another.
@@ -24,22 +26,27 @@ pub struct Conduct {
     leader: Option<NodeId>,
     silences: BTreeMap<PublicKey, Silence>,
     swap: Option<LastSwap>,
+    /// For each key that equivocated, since when this process has known that, and the proof.
     equivocations: BTreeMap<PublicKey, (Now, Equivocation)>,
 }
 
 impl Conduct {
     pub(crate) fn restored(stored: &Stored, wall_ms: u64) -> Self {
-        let proven = stored.equivocations.iter();
+        let last_swap = stored
+            .swap
+            .clone()
+            .map(|swap| LastSwap::restored(swap, wall_ms));
+        let equivocations = stored
+            .equivocations
+            .iter()
+            .map(|(key, proof)| (*key, (Now::ZERO, proof.clone())))
+            .collect();
+
         Self {
             leader: None,
             silences: BTreeMap::new(),
-            swap: stored
-                .swap
-                .clone()
-                .map(|swap| LastSwap::restored(swap, wall_ms)),
-            equivocations: proven
-                .map(|(key, proof)| (*key, (Now::ZERO, proof.clone())))
-                .collect(),
+            swap: last_swap,
+            equivocations,
         }
     }
 
@@ -52,7 +59,7 @@ impl Conduct {
         &self.silences
     }
 
-    /// Returns the last replacement of a validator that was alive.
+    /// Returns the last replacement of a running validator whose votes did not arrive.
     pub(crate) fn last_swap(&self) -> Option<&LastSwap> {
         self.swap.as_ref()
     }
@@ -62,12 +69,11 @@ impl Conduct {
         &self.equivocations
     }
 
-    /// Whether this is the validator that was replaced last while it was alive, and it was not started again since:
-    /// its votes would be lost again.
+    /// Returns whether this node lost its seat in the last swap, and has not restarted since. If it
+    /// got a seat again, its votes would probably still not arrive.
     pub fn is_muted(&self, record: &NodeRecord) -> bool {
-        self.swap.as_ref().is_some_and(|last| {
-            let known = (last.swap.replaced, last.swap.incarnation);
-            known == (record.public_key, record.incarnation)
+        self.swap.as_ref().is_some_and(|LastSwap { swap, .. }| {
+            swap.replaced == record.public_key && swap.incarnation == record.incarnation
         })
     }
 
@@ -79,9 +85,10 @@ impl Conduct {
         self.silences = silences;
     }
 
-    pub(crate) fn swapped(&mut self, last: LastSwap, out: &mut Output) {
-        out.persist(Write::Swap(last.swap.clone()));
-        self.swap = Some(last);
+    /// Stores a swap that has just been decided.
+    pub(crate) fn swapped(&mut self, last_swap: LastSwap, out: &mut Output) {
+        out.persist(Write::Swap(last_swap.swap.clone()));
+        self.swap = Some(last_swap);
     }
 
     /// Stores an equivocation whose signatures were checked.
@@ -98,20 +105,23 @@ impl Conduct {
     }
 }
 
-/// The same, on the clock of this process.
+/// The most recent swap, with the time at which the next one is allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LastSwap {
-    /// Durable part.
+    /// The swap as it is stored.
     pub swap: Swap,
-    /// Nobody else is replaced before this time.
+    /// No other swap happens before this time, on the clock of this process.
     pub until: Now,
 }
 
 impl LastSwap {
-    /// Returns a stored swap as a process sees it that starts at this wall-clock time.
+    /// Restores a swap in a process that starts at the wall-clock time `wall_ms`.
     pub(crate) fn restored(swap: Swap, wall_ms: u64) -> Self {
-        let passed = Duration::from_millis(wall_ms.saturating_sub(swap.at_ms));
-        let until = SWAP_INTERVAL.saturating_sub(passed);
-        Self { swap, until }
+        // The clock of the process starts at zero, so the remaining time is also the deadline.
+        let elapsed = Duration::from_millis(wall_ms.saturating_sub(swap.at_ms));
+        Self {
+            swap,
+            until: SWAP_INTERVAL.saturating_sub(elapsed),
+        }
     }
 }

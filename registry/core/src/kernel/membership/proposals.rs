@@ -1,4 +1,8 @@
-//! The fate of each proposal. It follows from the stored records alone, so it survives restarts, failover and upgrades.
+//! Determines what has become of each proposal.
+//!
+//! A *proposal* is a record that changes owners, forks or parameters, or withdraws such a change.
+//! Its outcome follows from the stored records alone, so it survives restarts, failovers and
+//! upgrades.
 
 use axolotl_common::{
     Epoch, EpochRecord, SignedRecord, ValidatorSet,
@@ -10,19 +14,19 @@ use axolotl_common::{
 /// What has become of a proposal's record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProposalOutcome<'a> {
-    /// It is the newest proposal, and a block may carry it.
+    /// This is the newest proposal, and a block may still carry it.
     Open,
-    /// A final block carries it.
+    /// A final block carries the proposal.
     InForce,
-    /// A later proposal supersedes it, but no record has succeeded their epoch yet.
+    /// A later proposal supersedes this one, but no record has succeeded their epoch yet.
     Superseded,
-    /// A later proposal superseded it, and another record is final.
+    /// The proposal was superseded or withdrawn, and another record has taken force.
     Withdrawn,
-    /// This record took force in its place, although nobody withdrew it.
+    /// The given record took force instead, although nobody withdrew the proposal.
     Displaced(&'a EpochRecord),
-    /// It was displaced, and a later record has its motion.
+    /// The proposal was displaced, and the next proposal repeats its change.
     Reissued,
-    /// No block carried it in time, or it cannot be repeated.
+    /// No block carried the proposal in time, or it was displaced and cannot be repeated.
     Expired,
 }
 
@@ -31,11 +35,11 @@ pub enum ProposalOutcome<'a> {
 pub struct TrackedProposal<'a> {
     /// The record, with the approvals that validators have reported.
     pub signed: &'a SignedRecord,
-    /// The validators that it succeeds.
+    /// The validator set that the record succeeds.
     pub old: &'a ValidatorSet,
-    /// What it asks for.
+    /// The change that the record proposes.
     pub motion: &'a ProposedChange,
-    /// What has become of it.
+    /// What has become of the proposal.
     pub fate: ProposalOutcome<'a>,
 }
 
@@ -50,7 +54,7 @@ impl<'a> TrackedProposal<'a> {
         describe(self.old, &self.signed.record)
     }
 
-    /// Whether it may still take effect, by this record or by one that is issued in its place.
+    /// Returns whether the change may still take effect, by this record or by a reissued one.
     pub fn is_alive(&self) -> bool {
         *self.motion != ProposedChange::WITHDRAWAL
             && matches!(
@@ -59,64 +63,95 @@ impl<'a> TrackedProposal<'a> {
             )
     }
 
-    /// Whether owners decide about it, and too few of their approvals are known here. Stored approvals are verified.
+    /// Returns whether the owners must approve this proposal, and the approvals in the store fall
+    /// short of a supermajority of seats. Those approvals were verified when they were stored.
     pub fn lacks_owners(&self) -> bool {
-        deciding_owners(self.old, &self.signed.record).is_some_and(|owned| {
-            let approving = owned
-                .owners
-                .iter()
-                .filter(|owner| self.signed.approvals.iter().any(|one| one.key == owner.key));
-            approving
-                .map(|owner| owned.seats_of(&owner.name))
-                .sum::<usize>()
-                < owned.supermajority()
-        })
+        let Some(ownership) = deciding_owners(self.old, &self.signed.record) else {
+            return false;
+        };
+
+        let approvals = &self.signed.approvals;
+        let approving_seats: usize = ownership
+            .owners
+            .iter()
+            .filter(|owner| approvals.iter().any(|approval| approval.key == owner.key))
+            .map(|owner| ownership.seats_of(&owner.name))
+            .sum();
+        approving_seats < ownership.supermajority()
     }
 
-    /// Returns this proposal with its fate. `carried` succeeded its epoch, `next` is the motion of the next proposal, and `is_tracked`
-    /// says whether the registry still expects a block to carry it.
+    /// Returns this proposal with its outcome filled in.
+    ///
+    /// `successor` is the record that ended the epoch in which the proposal was made, if that epoch
+    /// has ended. `next_change` is the change of the next proposal, if there is one.
     pub(super) fn judged(
         self,
-        carried: Option<&'a EpochRecord>,
-        next: Option<&ProposedChange>,
-        is_tracked: bool,
+        successor: Option<&'a EpochRecord>,
+        next_change: Option<&ProposedChange>,
+        may_still_be_carried: bool,
     ) -> Self {
+        let outcome = match successor {
+            Some(successor) => self.outcome_after(successor, next_change),
+            None if next_change.is_some() => ProposalOutcome::Superseded,
+            None if may_still_be_carried => ProposalOutcome::Open,
+            None => ProposalOutcome::Expired,
+        };
+        Self {
+            fate: outcome,
+            ..self
+        }
+    }
+
+    /// Returns the outcome of a proposal whose epoch was ended by `successor`.
+    fn outcome_after(
+        &self,
+        successor: &'a EpochRecord,
+        next_change: Option<&ProposedChange>,
+    ) -> ProposalOutcome<'a> {
         let record = &self.signed.record;
-        let fate = match (carried, next) {
-            (None, Some(_)) => ProposalOutcome::Superseded,
-            (None, None) if is_tracked => ProposalOutcome::Open,
-            (None, None) => ProposalOutcome::Expired,
-            (Some(carried), _) if carried.number == record.number => ProposalOutcome::InForce,
-            (Some(carried), _) if record.expiry_height <= Some(carried.base_height) => {
-                ProposalOutcome::Expired
-            }
-            (Some(carried), _) if self.is_withdrawn_by(carried) => ProposalOutcome::Withdrawn,
-            (Some(_), Some(next)) if next == self.motion => ProposalOutcome::Reissued,
-            (Some(_), Some(_)) => ProposalOutcome::Withdrawn,
-            (Some(carried), None) if self.outlasts(carried) => ProposalOutcome::Displaced(carried),
-            (Some(_), None) => ProposalOutcome::Expired,
-        };
-        Self { fate, ..self }
+        if successor.number == record.number {
+            return ProposalOutcome::InForce;
+        }
+        if record.expiry_height <= Some(successor.base_height) {
+            return ProposalOutcome::Expired;
+        }
+        if self.is_withdrawn_by(successor) {
+            return ProposalOutcome::Withdrawn;
+        }
+
+        match next_change {
+            Some(change) if change == self.motion => ProposalOutcome::Reissued,
+            Some(_) => ProposalOutcome::Withdrawn,
+            None if self.may_be_reissued_after(successor) => ProposalOutcome::Displaced(successor),
+            None => ProposalOutcome::Expired,
+        }
     }
 
-    /// A change of the owners names all shares, so it would undo another one. And without a charter it may be from a release in
-    /// which a void proposal was final.
-    fn outlasts(&self, carried: &EpochRecord) -> bool {
-        let has_same_owners = || {
-            carried.ownership.as_deref().map(ProposedChange::from)
-                == self.old.ownership().map(ProposedChange::from)
-        };
-        !matches!(self.motion, ProposedChange::Owners { .. })
-            || (self.signed.record.charter().is_some() && has_same_owners())
+    /// Returns whether the change may be proposed again after `successor` has displaced it.
+    fn may_be_reissued_after(&self, successor: &EpochRecord) -> bool {
+        if !matches!(self.motion, ProposedChange::Owners { .. }) {
+            return true;
+        }
+
+        // A proposal without a charter may come from a release that never reissued void proposals.
+        if self.signed.record.charter().is_none() {
+            return false;
+        }
+
+        // A change of the owners lists all shares, so it would undo any change that the successor
+        // has made to them.
+        successor.ownership.as_deref().map(ProposedChange::from)
+            == self.old.ownership().map(ProposedChange::from)
     }
 
-    /// Releases without charters withdraw the owners' proposals by a planned record that changes nothing.
-    fn is_withdrawn_by(&self, carried: &EpochRecord) -> bool {
+    /// Returns whether `successor` is a withdrawal in the form of releases without charters: a
+    /// planned record that changes neither members nor owners.
+    fn is_withdrawn_by(&self, successor: &EpochRecord) -> bool {
         self.signed.record.ownership.is_some()
             && self.old.charter().is_none()
-            && carried.kind == RecordKind::Planned
-            && carried.members == self.old.members()
-            && carried.ownership.as_deref()
+            && successor.kind == RecordKind::Planned
+            && successor.members == self.old.members()
+            && successor.ownership.as_deref()
                 == self.old.ownership().map(Ownership::for_next_epoch).as_ref()
     }
 }

@@ -1,10 +1,13 @@
-//! Epochs that this store lacks, learned from the validators.
+//! Learns from the validators the epochs that this store lacks.
 //!
-//! The store may be a copy from before a change of the validators, a thief of the authority's key may have signed the
-//! change, or a new authority may have started from the genesis. While more validators than may lie report an epoch that
-//! is unknown here, this registry changes nothing ([`Fence::OldStore`](crate::reason::Fence)). It asks the validators in
-//! force, as it knows them, which record succeeded theirs. What more of them than may lie report is true: step by step
-//! the store catches up with the chain.
+//! The store may be a copy from before a change of the validators, a thief of the authority key may
+//! have signed the change, or a new authority may have started from the genesis. While more
+//! validators than can be Byzantine report an unknown epoch, this registry changes nothing
+//! ([`Fence::OldStore`](crate::reason::Fence)).
+//!
+//! The registry asks the validators of its own last epoch which record succeeded that epoch. Once
+//! more of them agree than can be Byzantine, the answer is true. In this way the store catches up
+//! with the chain, one epoch at a time.
 
 use std::collections::BTreeMap;
 
@@ -19,16 +22,17 @@ use crate::{Now, mutant};
 /// Interval at which the validators are asked.
 const ASK_INTERVAL: Now = Now::from_secs(1);
 
-/// Answers about the epoch after the one in force here.
+/// Collects the validators' answers about the record that succeeded the store's epoch.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Succession {
+    /// When the validators were last asked.
     asked: Option<Now>,
-    /// The last answer of each validator.
+    /// The record that each validator last reported, with its hash.
     answers: BTreeMap<PublicKey, (Hash, SignedRecord)>,
 }
 
 impl Succession {
-    /// Returns whether the validators may be asked again, and counts that request.
+    /// Returns whether the validators may be asked again, and if so records the request.
     pub(super) fn ask(&mut self, now: Now) -> bool {
         let is_due = self
             .asked
@@ -39,38 +43,46 @@ impl Succession {
         is_due
     }
 
-    /// Counts a validator's answer. Returns the record once more validators than may lie report it.
+    /// Counts a validator's answer. Returns the record once more validators report it than can be
+    /// Byzantine, and then forgets all answers.
     pub(super) fn count(
         &mut self,
         chain: &TrackedChain,
         key: PublicKey,
         signed: SignedRecord,
     ) -> Option<SignedRecord> {
-        let (record, reference) = (&signed.record, chain.document.chain());
+        let record = &signed.record;
+        let chain_ref = chain.document.chain();
         let in_force = &chain.validators;
-        let fits = in_force.contains(&key)
+
+        let is_plausible = in_force.contains(&key)
             && record.succeeds == in_force.record_hash()
             && record.number > in_force.epoch()
             && signed.size() < MAX_RECORD_BYTES
             && check_members(record).is_ok()
             && chain
                 .authorities()
-                .signer_among(&reference, chain.epochs().sets, &signed)
+                .signer_among(&chain_ref, chain.epochs().sets, &signed)
                 .is_some();
-        if !fits {
+        if !is_plausible {
             tracing::debug!(%key, epoch = %record.number, "an answer about the next epoch does not fit");
             return None;
         }
-        let hash = record.hash(&reference);
-        let answers = &mut self.answers;
-        answers.insert(key, (hash, signed));
-        let agreeing = answers
+
+        let hash = record.hash(&chain_ref);
+        self.answers.insert(key, (hash, signed));
+
+        // Answers from before a change of the epoch count only if their authors still have a seat.
+        let agreeing_validators = self
+            .answers
             .iter()
-            .filter(|(key, (other, _))| *other == hash && in_force.contains(key));
-        let liars = in_force.rule().byzantine_faults(in_force.len());
-        if agreeing.count() <= liars && !mutant!(LiarsNameSuccessor) {
+            .filter(|(author, (reported, _))| *reported == hash && in_force.contains(author))
+            .count();
+        let max_faulty = in_force.rule().byzantine_faults(in_force.len());
+        if agreeing_validators <= max_faulty && !mutant!(LiarsNameSuccessor) {
             return None;
         }
+
         let (_, signed) = std::mem::take(self).answers.remove(&key)?;
         Some(signed)
     }

@@ -1,4 +1,4 @@
-//! Who has owned what, over all epochs that were in force.
+//! The history of owners and their seats, over all epochs that were in force.
 
 use std::collections::BTreeMap;
 
@@ -17,25 +17,30 @@ pub struct Tenures {
 }
 
 impl Tenures {
-    /// Reads records, newest first.
+    /// Collects owners and seats from records, which must come newest first so that the latest
+    /// entry for each key wins. Stops at the first record without owners.
     pub(super) fn of<'a>(records: impl Iterator<Item = &'a EpochRecord>) -> Self {
-        let mut all = Self::default();
+        let mut tenures = Self::default();
         for record in records {
             let Some(ownership) = &record.ownership else {
                 break;
             };
+
             for owner in &ownership.owners {
-                all.owners
+                tenures
+                    .owners
                     .entry(owner.key)
                     .or_insert_with(|| owner.name.clone());
             }
+
             let seats = record.members.iter().zip(&ownership.seats);
             for (member, seat) in seats.filter(|(_, seat)| seat.tenure != Tenure::Vacant) {
-                all.seats
+                tenures
+                    .seats
                     .entry(member.public_key)
                     .or_insert_with(|| seat.owner.clone());
             }
         }
-        all
+        tenures
     }
 }

@@ -1,22 +1,26 @@
-//! Finds validators whose votes do not arrive, by the members' reports of one another.
+//! Finds validators whose votes do not arrive, from the members' reports about one another.
 //!
-//! A node may report in time, have all its peers and consider itself a voter while none of its votes reaches
-//! anybody. Each heartbeat therefore reports which votes the node received of each validator. With n
-//! validators of which f may lie, and only members' reports of the last few seconds counting:
+//! A node may send heartbeats, have all its peers and consider itself a voter while none of its
+//! votes reaches anybody. Each heartbeat therefore reports which votes the node has received from
+//! each validator. Only members' reports of the last few seconds count. With n validators, of which
+//! f can be Byzantine:
 //!
-//! | what | condition |
+//! | Conclusion | Condition |
 //! |---|---|
-//! | a member is not voting | f + 1 others report it silent (n <= 3: all others that are heard), and fewer than f + 1 others receive its votes (n <= 3: none) |
-//! | it votes again | f + 1 others receive its votes, and the row above does not hold |
-//! | nobody is not voting | the first row would leave fewer than a quorum |
+//! | a member is silent, n > 3 | f + 1 others miss its votes, and fewer than f + 1 others receive them |
+//! | a member is silent, n <= 3 | another member misses its votes, and no other receives them |
+//! | a silent member votes again | f + 1 others receive its votes, and the rows above do not hold |
+//! | nobody is silent | the members that are not silent would be fewer than a quorum |
 //!
-//! A member's report about itself does not count, nor does the leader's for the first row. A member that
-//! misses the votes of all others has a fault in its own network. Where too few reports are available, the
-//! earlier verdict stays. A set of silent members that leaves no quorum is impossible, since blocks were
-//! decided meanwhile. Then the network between members is at fault, not the members.
+//! A member's report about itself does not count, nor does the leader's in the first two rows. A
+//! member that misses the votes of all others has a fault in its own network, and is ignored. If
+//! too few reports are available, the earlier conclusion stays.
 //!
-//! A member that is not voting is shown, and not expected to vote; [`crate::kernel::planner::lost_votes`] decides when another node gets its
-//! seat.
+//! The reason for the last row is that blocks were decided meanwhile, so a quorum must have voted.
+//! The fault is then in the network between the members, not in the members.
+//!
+//! A silent member is shown as not voting, and not expected to vote.
+//! [`crate::kernel::planner::lost_votes`] decides when another node gets its seat.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,30 +31,30 @@ use axolotl_common::{
 
 use crate::{Now, mutant};
 
-/// Largest set in which all other members that report must agree.
-const SMALL_SET: usize = 3;
+/// In a set of up to this size, a member is silent only if all reports about it agree.
+const MAX_UNANIMOUS_SET_SIZE: usize = 3;
 
-/// A member that reports on the others.
+/// A member's recent report of the votes that it has received from the others.
 #[derive(Clone, Debug)]
 pub struct Reporter<'a> {
     /// Label of the member.
     pub label: &'a NodeId,
     /// Key of the member.
     pub key: PublicKey,
-    /// Whether the member leads.
+    /// Whether the member is the leader.
     pub leads: bool,
     /// Head of the member.
     pub head: Height,
     /// Time of the report.
     pub at: Now,
-    /// Votes that the member received.
+    /// For each validator, the last vote that the member received.
     pub votes: &'a [VoteReport],
 }
 
-/// A member whose votes do not arrive.
+/// The evidence that a member's votes do not arrive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Silence {
-    /// When this became known.
+    /// When the registry first found the member silent.
     pub since: Now,
     /// Height of the last vote that any of the reporters received.
     pub height: Height,
@@ -58,14 +62,16 @@ pub struct Silence {
     pub last_vote: Now,
     /// Members that report the silence.
     pub reporters: Vec<NodeId>,
-    /// Number of decided heights above `height`, by the reporter that knows of the fewest.
+    /// Number of heights decided since the member's last vote, according to the reporter that
+    /// counts the fewest.
     pub behind: u64,
-    /// Whether the newest reports say so, too: without enough of them an earlier verdict stays.
+    /// Whether the newest reports confirm the silence. Otherwise it is carried over from earlier
+    /// reports, because too few members report that the votes arrive again.
     pub is_confirmed: bool,
 }
 
 impl Silence {
-    /// Returns the symptom to be shown.
+    /// Returns the symptom that the status shows for this member.
     pub fn symptom(&self, now: Now) -> Symptom {
         let age = now.saturating_sub(self.last_vote);
         let reporters: Vec<&str> = self.reporters.iter().map(NodeId::as_str).collect();
@@ -85,10 +91,10 @@ impl Silence {
     }
 }
 
-/// Reports about one member.
+/// The reports of the other members about one member.
 #[derive(Clone, Debug, Default)]
-struct Tally<'a> {
-    /// Members that receive no votes of this one, except for the leader.
+struct SilenceTally<'a> {
+    /// The members that miss its votes, except for the leader, each with its report.
     silent: Vec<(&'a Reporter<'a>, &'a VoteReport)>,
     /// Number of members that receive its votes, except for the leader.
     heard: usize,
@@ -96,103 +102,124 @@ struct Tally<'a> {
     heard_by_leader: bool,
 }
 
-/// Whether a reporter misses the votes of every other member: then its own network is at fault.
-fn hears_nobody(reporter: &Reporter<'_>, set: &ValidatorSet) -> bool {
-    let silent: BTreeSet<&PublicKey> = others(reporter, set)
+/// Returns whether a reporter misses the votes of every other member, which points to a fault in
+/// the reporter's own network.
+fn misses_all_votes(reporter: &Reporter<'_>, set: &ValidatorSet) -> bool {
+    let missed_members: BTreeSet<&PublicKey> = reports_about_others(reporter, set)
         .filter(|report| report.is_silent(reporter.head))
         .map(|report| &report.validator)
         .collect();
-    silent.len() + 1 >= set.len()
+    missed_members.len() + 1 >= set.len()
 }
 
-/// Returns the member's reports about others.
-fn others<'a>(
+/// Returns a member's reports about the other members of `set`.
+fn reports_about_others<'a>(
     reporter: &Reporter<'a>,
     set: &'a ValidatorSet,
 ) -> impl Iterator<Item = &'a VoteReport> + use<'a> {
-    let own = reporter.key;
+    let own_key = reporter.key;
     let reports = reporter.votes.iter();
-    reports.filter(move |report| report.validator != own && set.contains(&report.validator))
+    reports.filter(move |report| report.validator != own_key && set.contains(&report.validator))
 }
 
-/// Returns the members whose votes do not arrive, by these reports and the earlier verdict. A pure function
-/// of its arguments.
+/// Returns the members whose votes do not arrive, by the rules of this [module](self).
+/// `earlier_silences` is the result of the previous call.
 pub fn judge(
     set: &ValidatorSet,
     reporters: &[Reporter<'_>],
-    known: &BTreeMap<PublicKey, Silence>,
+    earlier_silences: &BTreeMap<PublicKey, Silence>,
     now: Now,
 ) -> BTreeMap<PublicKey, Silence> {
-    let credible: Vec<&Reporter<'_>> = reporters
+    let credible_reporters: Vec<&Reporter<'_>> = reporters
         .iter()
-        .filter(|reporter| set.contains(&reporter.key) && !hears_nobody(reporter, set))
+        .filter(|reporter| set.contains(&reporter.key) && !misses_all_votes(reporter, set))
         .collect();
-    let mut tallies = BTreeMap::<PublicKey, Tally<'_>>::new();
-    for reporter in &credible {
-        // One report per member, no matter how many a reporter sends.
-        let mut seen = BTreeSet::new();
-        for report in others(reporter, set).filter(|report| seen.insert(report.validator)) {
+
+    let mut tallies = BTreeMap::<PublicKey, SilenceTally<'_>>::new();
+    for reporter in &credible_reporters {
+        let mut counted_members = BTreeSet::new();
+        for report in reports_about_others(reporter, set) {
+            // Count only a reporter's first report about a member, or one liar could pose as many.
+            if !counted_members.insert(report.validator) {
+                continue;
+            }
+
             let tally = tallies.entry(report.validator).or_default();
-            let leads = reporter.leads && !mutant!(OneReportCounts);
-            match (report.is_silent(reporter.head), leads) {
-                (true, false) => tally.silent.push((reporter, report)),
-                (false, false) => tally.heard += 1,
-                (false, true) => tally.heard_by_leader = true,
-                (true, true) => {}
+            let is_leader = reporter.leads && !mutant!(OneReportCounts);
+            let misses_votes = report.is_silent(reporter.head);
+            if is_leader {
+                tally.heard_by_leader |= !misses_votes;
+            } else if misses_votes {
+                tally.silent.push((reporter, report));
+            } else {
+                tally.heard += 1;
             }
         }
     }
+
     let n = set.len();
-    let enough = match mutant!(OneReportCounts) {
-        true => 1,
-        false => set.rule().byzantine_faults(n) + 1,
+    let min_reports = if mutant!(OneReportCounts) {
+        1
+    } else {
+        set.rule().byzantine_faults(n) + 1
     };
+
     let mut silences = BTreeMap::new();
     for member in set.members() {
         let key = member.public_key;
         let tally = tallies.remove(&key).unwrap_or_default();
-        let is_silent = if n <= SMALL_SET {
+        let is_silent = if n <= MAX_UNANIMOUS_SET_SIZE {
             !tally.silent.is_empty() && tally.heard == 0
         } else {
-            let contrary = tally.heard >= enough && !mutant!(OneReportCounts);
-            tally.silent.len() >= enough && !contrary
+            let is_contradicted = tally.heard >= min_reports && !mutant!(OneReportCounts);
+            tally.silent.len() >= min_reports && !is_contradicted
         };
-        let is_heard = tally.heard + usize::from(tally.heard_by_leader) >= enough;
-        let before = known.get(&key);
+        let is_proven_voting = tally.heard + usize::from(tally.heard_by_leader) >= min_reports;
+
+        let earlier_silence = earlier_silences.get(&key);
         if is_silent {
-            silences.insert(key, silence_of(&tally, before, now));
-        } else if let Some(before) = before.filter(|_| !is_heard) {
-            let kept = Silence {
+            silences.insert(key, confirmed_silence(&tally, earlier_silence, now));
+        } else if !is_proven_voting && let Some(earlier_silence) = earlier_silence {
+            let unconfirmed = Silence {
                 is_confirmed: false,
-                ..before.clone()
+                ..earlier_silence.clone()
             };
-            silences.insert(key, kept);
+            silences.insert(key, unconfirmed);
         }
     }
+
+    // Blocks were decided, so a quorum did vote. If the reports say otherwise, the fault is in the
+    // network between the members.
     if n - silences.len() < set.quorum() {
         silences.clear();
     }
     silences
 }
 
-fn silence_of(tally: &Tally<'_>, before: Option<&Silence>, now: Now) -> Silence {
-    let arrived = |(reporter, report): &(&Reporter<'_>, &VoteReport)| {
-        let age = std::time::Duration::from_millis(report.age_ms);
-        reporter.at.saturating_sub(age)
-    };
-    let heights = tally.silent.iter().map(|(_, report)| report.height);
-    let behind = |(reporter, report): &(&Reporter<'_>, &VoteReport)| {
-        reporter.head.0.saturating_sub(report.height.0)
-    };
-    let reporters = tally.silent.iter();
+/// Summarises the reports that miss a member's votes. Where they differ, uses the values that are
+/// most favourable to the member.
+fn confirmed_silence(tally: &SilenceTally<'_>, earlier: Option<&Silence>, now: Now) -> Silence {
+    let reports = || tally.silent.iter();
+
+    let last_vote_height = reports().map(|(_, report)| report.height).max();
+    let last_vote_at = reports()
+        .map(|(reporter, report)| {
+            let age = std::time::Duration::from_millis(report.age_ms);
+            reporter.at.saturating_sub(age)
+        })
+        .max();
+    let missed_heights = reports()
+        .map(|(reporter, report)| reporter.head.0.saturating_sub(report.height.0))
+        .min();
+
     Silence {
-        since: before.map_or(now, |before| before.since),
-        height: heights.max().unwrap_or_default(),
-        last_vote: tally.silent.iter().map(arrived).max().unwrap_or(now),
-        reporters: reporters
+        since: earlier.map_or(now, |earlier| earlier.since),
+        height: last_vote_height.unwrap_or_default(),
+        last_vote: last_vote_at.unwrap_or(now),
+        reporters: reports()
             .map(|(reporter, _)| reporter.label.clone())
             .collect(),
-        behind: tally.silent.iter().map(behind).min().unwrap_or_default(),
+        behind: missed_heights.unwrap_or_default(),
         is_confirmed: true,
     }
 }

@@ -1,6 +1,7 @@
-//! Predicts when a node's disk is full: the space that is left now, divided by the recent rate of growth.
+//! Predicts when a node's disk will be full, from its free space and its recent rate of growth.
 //!
-//! The rate comes from the changes between heartbeats, so that what is no growth can be left out:
+//! The changes between heartbeats are summed up into *samples*, and the rate is fitted to the
+//! samples of a sliding window. This allows changes that are not lasting growth to be left out:
 //!
 //! | event | treatment |
 //! |---|---|
@@ -10,7 +11,8 @@
 //! | regular pruning | counts, so a node that stays at its budget does not grow |
 //! | the registry restarts | the stored rate stands until there are enough samples |
 //!
-//! The disk's growth includes every node on it. The node's own data is tracked too, for `NODE_DISK`.
+//! Two rates are tracked: that of the whole disk, which includes every node on it, and that of the
+//! node's own data, which the setting `NODE_DISK` limits.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -20,20 +22,23 @@ use crate::{Now, types::disks::Growth};
 
 /// One day.
 pub(crate) const DAY: Duration = Duration::from_secs(86_400);
-/// Samples in the window.
+/// The number of samples in a full window.
 const MAX_SAMPLES: u32 = 72;
-/// Samples that make a trend: half an hour of the default window.
+/// The number of samples that a forecast needs: half an hour with the default window.
 const MIN_SAMPLES: usize = 6;
-/// A sample is a one-off if it is this many times as large as every other one in its direction.
-const ONE_OFF_FACTOR: f64 = 4.0;
+/// A sample is ignored as an outlier if it is more than this many times as large as every other
+/// sample of the same sign.
+const OUTLIER_FACTOR: f64 = 4.0;
 /// A disk that fills within this time is reported, as by the alert `AxolotlDiskFullWithinAWeek`.
 const WARN_BELOW: Duration = DAY.saturating_mul(7);
-/// The warning ends above this time, so that it does not flap.
+/// The warning ends only when the forecast exceeds this time, so that it does not flap.
 const CLEAR_ABOVE: Duration = DAY.saturating_mul(9);
-/// On a shared disk, growth that is not the nodes' own is reported this many times later: a day ahead.
-const SHARED_DIVISOR: u32 = 7;
+/// Divides both thresholds for growth that other programs cause on a shared disk. Such growth is
+/// therefore reported only one day ahead.
+const SHARED_DISK_DIVISOR: u32 = 7;
 
-/// Bytes that were added to the disk and to the node's data in some time.
+/// The bytes that were added to the disk and to the node's data during a period. They are negative
+/// if space was freed.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sample {
     time: Duration,
@@ -41,7 +46,7 @@ struct Sample {
     data: f64,
 }
 
-/// A heartbeat's figures.
+/// The disk figures of one heartbeat.
 #[derive(Clone, Copy, Debug)]
 struct Reading {
     at: Now,
@@ -49,24 +54,27 @@ struct Reading {
     resources: Resources,
 }
 
-/// What the forecast needs besides a heartbeat.
+/// What the forecast needs to know besides the node's heartbeat.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DiskContext {
-    /// Time that the trend covers.
+    /// The length of the sliding window.
     pub window: Duration,
-    /// `NODE_DISK`, if it applies to the node.
+    /// `NODE_DISK` in bytes, if it applies to the node.
     pub limit: Option<u64>,
     /// Whether this node, or another one on its disk, is fetching data in bulk.
     pub is_fetching: bool,
-    /// Where other programs write to the disk too: the growth of the other nodes' data on it, bytes a day.
+    /// The growth of the other nodes' data on this disk, in bytes per day. Set only for a shared
+    /// disk, to which other programs may write too.
     pub neighbour_growth: Option<u64>,
 }
 
-/// The growth of one node's disk.
+/// The growth of one node's disk, and the forecast that follows from it.
 #[derive(Clone, Debug, Default)]
 pub struct DiskTrend {
     last: Option<Reading>,
+    /// The sample to which changes are still being added.
     open: Sample,
+    /// The completed samples of the window, oldest first.
     samples: VecDeque<Sample>,
     growth: Option<Growth>,
     full_in: Option<Duration>,
@@ -74,7 +82,7 @@ pub struct DiskTrend {
 }
 
 impl DiskTrend {
-    /// Starts with the rate that an earlier process stored.
+    /// Starts with the rate that an earlier registry process stored.
     pub(crate) fn restored(growth: Option<Growth>) -> Self {
         Self {
             growth,
@@ -82,122 +90,147 @@ impl DiskTrend {
         }
     }
 
-    /// Adds the figures of a heartbeat.
+    /// Adds the figures of a heartbeat, and updates the forecast.
     pub(crate) fn add(
         &mut self,
-        at: Now,
+        received_at: Now,
         incarnation: u64,
         resources: Resources,
         context: DiskContext,
     ) {
         let reading = Reading {
-            at,
+            at: received_at,
             incarnation,
             resources,
         };
-        if let Some(last) = self.last.replace(reading)
+
+        // Skip the change across a bulk fetch, a restart or a resize: it is not lasting growth.
+        if let Some(previous) = self.last.replace(reading)
             && !context.is_fetching
-            && last.incarnation == incarnation
-            && is_same_disk(&last.resources, &resources)
+            && previous.incarnation == incarnation
+            && is_same_disk(&previous.resources, &resources)
         {
-            self.open.time += at.saturating_sub(last.at);
-            self.open.disk += used(&resources) as f64 - used(&last.resources) as f64;
-            self.open.data += resources.data_bytes as f64 - last.resources.data_bytes as f64;
+            self.open.time += received_at.saturating_sub(previous.at);
+            self.open.disk += used(&resources) as f64 - used(&previous.resources) as f64;
+            self.open.data += resources.data_bytes as f64 - previous.resources.data_bytes as f64;
         }
+
         if self.open.time >= context.window / MAX_SAMPLES {
             self.close_sample();
         }
-        self.full_in = self
-            .growth
-            .and_then(|growth| full_in(&resources, context.limit, growth));
-        let threshold = match self.is_filling {
-            true => CLEAR_ABOVE,
-            false => WARN_BELOW,
-        };
-        let by_nodes = self.growth.and_then(|growth| {
-            let of_nodes = context
-                .neighbour_growth
-                .map(|others| others.saturating_add(growth.data));
-            let disk = of_nodes.unwrap_or(growth.disk).min(growth.disk);
-            full_in(&resources, context.limit, Growth { disk, ..growth })
-        });
-        self.is_filling = by_nodes.is_some_and(|time| time < threshold)
-            || self
-                .full_in
-                .is_some_and(|time| time < threshold / SHARED_DIVISOR);
+        self.update_forecast(&resources, context);
     }
 
+    /// Moves the open sample into the window, and recomputes the rates of growth.
     fn close_sample(&mut self) {
         if self.samples.len() >= MAX_SAMPLES as usize {
             self.samples.pop_front();
         }
         self.samples.push_back(std::mem::take(&mut self.open));
+
         if self.samples.len() >= MIN_SAMPLES {
             self.growth = Some(Growth {
-                disk: per_day(&self.samples, |sample| sample.disk),
-                data: per_day(&self.samples, |sample| sample.data),
+                disk: growth_per_day(&self.samples, |sample| sample.disk),
+                data: growth_per_day(&self.samples, |sample| sample.data),
             });
         }
     }
 
-    /// Returns the rate of growth; `None` while too little is known.
+    /// Recomputes the time until the disk is full, and whether that calls for a warning.
+    fn update_forecast(&mut self, resources: &Resources, context: DiskContext) {
+        self.full_in = self
+            .growth
+            .and_then(|growth| time_until_full(resources, context.limit, growth));
+
+        // A second forecast leaves out what other programs write to a shared disk.
+        let filled_by_nodes_in = self.growth.and_then(|growth| {
+            let disk = match context.neighbour_growth {
+                Some(neighbours) => neighbours.saturating_add(growth.data).min(growth.disk),
+                None => growth.disk,
+            };
+            time_until_full(resources, context.limit, Growth { disk, ..growth })
+        });
+
+        let threshold = if self.is_filling {
+            CLEAR_ABOVE
+        } else {
+            WARN_BELOW
+        };
+        let nodes_fill_disk_soon = filled_by_nodes_in.is_some_and(|time| time < threshold);
+        let is_almost_full = self
+            .full_in
+            .is_some_and(|time| time < threshold / SHARED_DISK_DIVISOR);
+        self.is_filling = nodes_fill_disk_soon || is_almost_full;
+    }
+
+    /// Returns the rates of growth; `None` while there are too few samples.
     pub(crate) fn growth(&self) -> Option<Growth> {
         self.growth
     }
 
-    /// Returns the time until no space is left; `None` while it does not shrink, or too little is known.
+    /// Returns the time until no space is left; `None` if usage does not grow, or while there are
+    /// too few samples.
     pub fn full_in(&self) -> Option<Duration> {
         self.full_in
     }
 
-    /// Whether the space is used up soon enough for a warning.
+    /// Returns whether the space will be used up soon enough for a warning.
     pub(crate) fn is_filling(&self) -> bool {
         self.is_filling
     }
 }
 
-/// Returns the least-squares slope of the accumulated changes without one-offs, bytes a day; 0 unless they grow.
-fn per_day(samples: &VecDeque<Sample>, change: fn(&Sample) -> f64) -> u64 {
-    let mut changes: Vec<f64> = samples.iter().map(change).collect();
+/// Returns the growth in bytes per day: the least-squares slope of the accumulated changes, without
+/// outliers. Returns 0 if usage is constant or shrinks.
+fn growth_per_day(samples: &VecDeque<Sample>, added_bytes: fn(&Sample) -> f64) -> u64 {
+    // The range comes from the second-lowest and second-highest change. At most one sample in each
+    // direction is therefore an outlier, and large steps that recur count as growth.
+    let mut changes: Vec<f64> = samples.iter().map(added_bytes).collect();
     changes.sort_by(f64::total_cmp);
     let [_, second_lowest, .., second_highest, _] = changes[..] else {
         return 0;
     };
-    let usual = ONE_OFF_FACTOR * second_lowest.min(0.0)..=ONE_OFF_FACTOR * second_highest.max(0.0);
+    let usual_range =
+        OUTLIER_FACTOR * second_lowest.min(0.0)..=OUTLIER_FACTOR * second_highest.max(0.0);
+
+    // Each point holds the days and the bytes that have accumulated up to the end of a sample.
     let mut points = vec![(0.0, 0.0)];
-    for sample in samples
-        .iter()
-        .filter(|sample| usual.contains(&change(sample)))
-    {
-        let (days, bytes) = points[points.len() - 1];
-        points.push((
-            days + sample.time.div_duration_f64(DAY),
-            bytes + change(sample),
-        ));
+    for sample in samples {
+        let change = added_bytes(sample);
+        if usual_range.contains(&change) {
+            let (days, bytes) = points[points.len() - 1];
+            points.push((days + sample.time.div_duration_f64(DAY), bytes + change));
+        }
     }
-    let mean = points.iter().map(|(days, _)| days).sum::<f64>() / points.len() as f64;
+
+    let mean_days = points.iter().map(|(days, _)| days).sum::<f64>() / points.len() as f64;
     let covariance: f64 = points
         .iter()
-        .map(|(days, bytes)| (days - mean) * bytes)
+        .map(|(days, bytes)| (days - mean_days) * bytes)
         .sum();
-    let variance: f64 = points.iter().map(|(days, _)| (days - mean).powi(2)).sum();
+    let variance: f64 = points
+        .iter()
+        .map(|(days, _)| (days - mean_days).powi(2))
+        .sum();
     (covariance / variance).max(0.0) as u64
 }
 
 /// Returns the time until the disk is full or the data reaches its limit, whichever comes first.
-fn full_in(resources: &Resources, limit: Option<u64>, growth: Growth) -> Option<Duration> {
-    let seconds = |left: u64, per_day: u64| {
-        let seconds = (u128::from(left) * u128::from(DAY.as_secs())).checked_div(per_day.into())?;
+fn time_until_full(resources: &Resources, limit: Option<u64>, growth: Growth) -> Option<Duration> {
+    let seconds_to_fill = |free_bytes: u64, bytes_per_day: u64| {
+        let seconds = (u128::from(free_bytes) * u128::from(DAY.as_secs()))
+            .checked_div(bytes_per_day.into())?;
         u64::try_from(seconds).ok()
     };
-    let of_disk = seconds(resources.disk_free_bytes, growth.disk);
-    let left = limit.map(|limit| limit.saturating_sub(resources.data_bytes));
-    let of_limit = left.and_then(|left| seconds(left, growth.data));
-    of_disk
-        .into_iter()
-        .chain(of_limit)
-        .min()
-        .map(Duration::from_secs)
+
+    let until_disk_full = seconds_to_fill(resources.disk_free_bytes, growth.disk);
+    let until_limit_reached = limit.and_then(|limit| {
+        let bytes_below_limit = limit.saturating_sub(resources.data_bytes);
+        seconds_to_fill(bytes_below_limit, growth.data)
+    });
+
+    let earliest = until_disk_full.into_iter().chain(until_limit_reached).min();
+    earliest.map(Duration::from_secs)
 }
 
 /// Returns the bytes of the disk that are not available.
@@ -207,22 +240,28 @@ pub(crate) fn used(resources: &Resources) -> u64 {
         .saturating_sub(resources.disk_free_bytes)
 }
 
-/// Whether two readings are of one file system at one size. ZFS and btrfs vary their size slightly.
+/// Returns whether two readings are of the same file system, at the same size. The sizes may differ
+/// by one per cent, because the size that ZFS and btrfs report varies slightly.
 pub(crate) fn is_same_disk(one: &Resources, other: &Resources) -> bool {
-    let difference = one.disk_total_bytes.abs_diff(other.disk_total_bytes);
-    one.disk_id == other.disk_id && difference <= one.disk_total_bytes / 100
+    let size_difference = one.disk_total_bytes.abs_diff(other.disk_total_bytes);
+    one.disk_id == other.disk_id && size_difference <= one.disk_total_bytes / 100
 }
 
-/// Whether a node fetches data in bulk. A backfill that makes no progress does not count: it may wait for ever.
-pub(crate) fn is_fetching(before: Option<&Heartbeat>, beat: &Heartbeat) -> bool {
-    beat.syncing
-        || matches!(beat.catching_up, Some(CatchUp::State { .. }))
-        || before.is_some_and(|before| beat.oldest < before.oldest)
+/// Returns whether a node is fetching data in bulk, by block sync, state sync or backfill.
+pub(crate) fn is_fetching(previous: Option<&Heartbeat>, heartbeat: &Heartbeat) -> bool {
+    let is_in_state_sync = matches!(heartbeat.catching_up, Some(CatchUp::State { .. }));
+
+    // A backfill counts only while it makes progress, because it may wait for blocks indefinitely.
+    let has_backfilled = previous.is_some_and(|previous| heartbeat.oldest < previous.oldest);
+
+    heartbeat.syncing || is_in_state_sync || has_backfilled
 }
 
-/// Returns the space that is left for a node's data, and all that there is for it: the disk's, or the limit of the settings.
+/// Returns the free and the total bytes for a node's data: those of its disk, capped by the `limit`
+/// from the settings.
 pub(crate) fn space(resources: &Resources, limit: Option<u64>) -> (u64, u64) {
-    let (free, total) = (resources.disk_free_bytes, resources.disk_total_bytes);
+    let free = resources.disk_free_bytes;
+    let total = resources.disk_total_bytes;
     match limit {
         Some(limit) => (
             free.min(limit.saturating_sub(resources.data_bytes)),

@@ -1,6 +1,7 @@
-//! The state of a node, as a function of what was heard of it and of `now`.
+//! Decides whether a node is alive, from its own calls and from what the runtime and its peers
+//! report.
 //!
-//! | heard in time | runtime says | peers reach it | state |
+//! | called recently | runtime says | peers reach it | state |
 //! |---|---|---|---|
 //! | its last heartbeat says that it is hung | - | - | `failed` |
 //! | yes | anything but stopped | - | `healthy`, `syncing`, or `starting` before the first heartbeat |
@@ -10,9 +11,9 @@
 //! | no | running or unknown | yes | `unreachable` |
 //! | no | running or unknown | no | `failed` |
 //!
-//! "Heard" is reset when the runtime reports an exit, so that the last heartbeat of a dead process
-//! does not count. After the registry's own start nobody is declared failed before
-//! `unhealthy_after` has passed.
+//! A node's calls are forgotten when the runtime reports its exit, so that the last heartbeat of a
+//! dead process does not count. After the registry's own start, no node is declared failed for its
+//! silence before `unhealthy_after` has passed.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -20,109 +21,126 @@ use axolotl_common::{NodeId, registry_api::NodeState};
 
 use crate::{Now, types::reason::Reason};
 
-/// The verdict on every node, by label.
+/// The liveness of every node, by label.
 pub type Verdicts = BTreeMap<NodeId, LivenessVerdict>;
 
-/// What the runtime knows about a node.
+/// What the runtime knows about a node's process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuntimeFact {
-    /// The runtime does not run this node, or does not know.
+    /// The runtime does not run this node, or knows nothing about it.
     Unmanaged,
-    /// Running since this time; [`Now::ZERO`] when it was running already at the registry's start.
+    /// The process has been running since this time; [`Now::ZERO`] if it was already running when
+    /// the registry started.
     Running(Now),
-    /// Ended although nobody stopped it, or not started yet.
+    /// The process exited although nobody stopped it, or has not been started yet.
     Down(Reason),
-    /// Stopped on purpose.
+    /// The process was stopped on purpose.
     Stopped(Reason),
 }
 
-/// What is known about a node at one time.
+/// Everything that is known about whether a node is alive.
 #[derive(Clone, Debug)]
 pub struct LivenessEvidence {
-    /// Label of the key that superseded this node, if one did: then the node is gone.
+    /// The label of the key that superseded this node. A superseded node always counts as stopped.
     pub superseded: Option<NodeId>,
     /// What the runtime reports.
     pub runtime: RuntimeFact,
-    /// Last registration or heartbeat of the running process.
+    /// When the node's current process last registered or sent a heartbeat.
     pub heard: Option<Now>,
-    /// Whether a heartbeat was among those reports.
+    /// Whether the node's current process has sent a heartbeat.
     pub beat: bool,
-    /// Whether the node was syncing at the last heartbeat.
+    /// Whether the last heartbeat said that the node is syncing.
     pub syncing: bool,
-    /// Whether that heartbeat said that it is hung.
+    /// Whether the last heartbeat said that the node is hung.
     pub hung: bool,
-    /// Newest report of a healthy peer that it reaches this node.
+    /// When a healthy peer last reported that it can reach this node.
     pub reached: Option<Now>,
 }
 
-/// The judgement on one node.
+/// The liveness of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LivenessVerdict {
     /// State of the node.
     pub state: NodeState,
-    /// Reason for the state, unless the node reports in time.
+    /// The reason for the state; `None` if the node is healthy or syncing.
     pub reason: Option<Reason>,
     /// When the state may change without a new report.
     pub deadline: Option<Now>,
 }
 
-/// Judges one node. A pure function of its arguments.
+/// Decides the state of one node, by the table on the [module's page](self).
+///
+/// A call of the node counts for `unhealthy_after`, and a peer's report for `peer_report_ttl`.
 pub fn judge(
-    facts: &LivenessEvidence,
+    evidence: &LivenessEvidence,
     now: Now,
     unhealthy_after: Duration,
-    peer_word: Duration,
+    peer_report_ttl: Duration,
 ) -> LivenessVerdict {
     let verdict = |state, reason: Option<Reason>, deadline| LivenessVerdict {
         state,
         reason,
         deadline,
     };
-    if let Some(by) = &facts.superseded {
-        let by = by.clone();
-        return verdict(NodeState::Stopped, Some(Reason::KeyReplaced { by }), None);
+
+    if let Some(successor) = &evidence.superseded {
+        let reason = Reason::KeyReplaced {
+            by: successor.clone(),
+        };
+        return verdict(NodeState::Stopped, Some(reason), None);
     }
-    let heard_until = facts.heard.map(|at| at + unhealthy_after);
-    let runs_until = heard_until.max(facts.reached.map(|at| at + peer_word));
-    if facts.hung && Some(now) < runs_until {
-        return verdict(NodeState::Failed, Some(Reason::Hung), runs_until);
+
+    let call_expires_at = evidence.heard.map(|at| at + unhealthy_after);
+    let peer_report_expires_at = evidence.reached.map(|at| at + peer_report_ttl);
+
+    // A hung node has failed, even while it sends heartbeats or its peers can reach it.
+    let alive_until = call_expires_at.max(peer_report_expires_at);
+    if evidence.hung && alive_until.is_some_and(|until| now < until) {
+        return verdict(NodeState::Failed, Some(Reason::Hung), alive_until);
     }
-    if let Some(heard) = facts.heard {
-        let until = heard + unhealthy_after;
-        if now < until {
-            let (state, reason) = match (facts.beat, facts.syncing) {
-                (false, _) => (NodeState::Starting, Some(Reason::NoHeartbeatYet)),
-                (true, true) => (NodeState::Syncing, None),
-                (true, false) => (NodeState::Healthy, None),
-            };
-            return verdict(state, reason, Some(until));
+
+    // A recent call from the node itself takes precedence over what the runtime reports.
+    if call_expires_at.is_some_and(|until| now < until) {
+        let (state, reason) = if !evidence.beat {
+            (NodeState::Starting, Some(Reason::NoHeartbeatYet))
+        } else if evidence.syncing {
+            (NodeState::Syncing, None)
+        } else {
+            (NodeState::Healthy, None)
+        };
+        return verdict(state, reason, call_expires_at);
+    }
+
+    // The node is silent. The runtime may know why, or the node may not have had time to call.
+    match &evidence.runtime {
+        RuntimeFact::Stopped(reason) => {
+            return verdict(NodeState::Stopped, Some(reason.clone()), None);
         }
-    }
-    let heard = facts.heard;
-    let seconds = heard.map(|heard| now.saturating_sub(heard).as_secs());
-    match &facts.runtime {
-        RuntimeFact::Stopped(why) => return verdict(NodeState::Stopped, Some(why.clone()), None),
-        RuntimeFact::Down(why) => return verdict(NodeState::Failed, Some(why.clone()), None),
-        RuntimeFact::Running(since) if facts.heard.is_none() => {
-            let until = *since + unhealthy_after;
-            if now < until {
+        RuntimeFact::Down(reason) => return verdict(NodeState::Failed, Some(reason.clone()), None),
+        RuntimeFact::Running(started_at) if evidence.heard.is_none() => {
+            let register_by = *started_at + unhealthy_after;
+            if now < register_by {
                 let reason = Some(Reason::NotRegisteredYet);
-                return verdict(NodeState::Starting, reason, Some(until));
+                return verdict(NodeState::Starting, reason, Some(register_by));
             }
         }
-        RuntimeFact::Unmanaged if facts.heard.is_none() && now < unhealthy_after => {
+        // `now` counts from the start of the registry, so this is the grace period after it.
+        RuntimeFact::Unmanaged if evidence.heard.is_none() && now < unhealthy_after => {
             let reason = Some(Reason::NotHeardYet);
             return verdict(NodeState::Starting, reason, Some(unhealthy_after));
         }
         RuntimeFact::Running(_) | RuntimeFact::Unmanaged => {}
     }
-    match facts.reached.map(|reached| reached + peer_word) {
-        Some(until) if now < until => verdict(
-            NodeState::Unreachable,
-            Some(Reason::ReachedByPeers { seconds }),
-            Some(until),
-        ),
-        _ => verdict(NodeState::Failed, Some(Reason::Silent { seconds }), None),
+
+    // A node that its peers can reach has only lost its connection to the registry.
+    let seconds = evidence
+        .heard
+        .map(|last_seen_at| now.saturating_sub(last_seen_at).as_secs());
+    if peer_report_expires_at.is_some_and(|until| now < until) {
+        let reason = Some(Reason::ReachedByPeers { seconds });
+        verdict(NodeState::Unreachable, reason, peer_report_expires_at)
+    } else {
+        verdict(NodeState::Failed, Some(Reason::Silent { seconds }), None)
     }
 }
 
@@ -151,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_holds() {
+    fn each_kind_of_evidence_gives_the_documented_state_and_deadline() {
         let running = RuntimeFact::Running(s(100));
         let down = RuntimeFact::Down(Reason::Restarting);
         let stopped = RuntimeFact::Stopped(Reason::Stopped { how: Stop::ByHand });
@@ -222,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_verdict_only_changes_at_its_deadline() {
+    fn without_new_reports_a_nodes_state_changes_only_at_its_deadline() {
         for reached in [None, Some(s(112))] {
             let facts = LivenessEvidence { reached, ..facts() };
             let mut last = judge(&facts, s(100), AFTER, WORD);

@@ -1,4 +1,5 @@
-//! Which nodes may still follow the chain. No rule here applies to a node that has a seat, or gets one by a signed record.
+//! Decides which nodes may still follow the chain. No rule here excludes a node that has a seat, or
+//! gets one by a signed record.
 
 use axolotl_common::{PublicKey, owners::OwnerName};
 
@@ -11,42 +12,52 @@ use crate::{
     },
 };
 
-/// Returns the owner, present or former, who endorsed a node or whose seat it last held.
+/// Returns the owner, present or former, to whom a node belongs: the owner of its seat, or else the
+/// owner who endorsed it, or else the owner of the seat that it last held.
 pub(crate) fn last_owner<'a>(state: &'a KernelState, node: &PublicKey) -> Option<&'a OwnerName> {
     let chain = state.membership.chain()?;
+
+    let seat_owner = chain.validators.seat(node).map(|seat| &seat.owner);
     let endorser = state
         .endorsements
         .endorsed
         .get(node)
         .and_then(|endorsement| chain.tenures.owners.get(&endorsement.owner));
-    let seat = chain.validators.seat(node).map(|seat| &seat.owner);
-    seat.or(endorser).or(chain.tenures.seats.get(node))
+    let former_seat_owner = chain.tenures.seats.get(node);
+
+    seat_owner.or(endorser).or(former_seat_owner)
 }
 
-/// Whether a final record has revoked or barred a node, or removed its owner.
+/// Returns whether a final record has revoked or barred a node, or removed the node's owner.
 pub(crate) fn is_expelled(state: &KernelState, node: &PublicKey) -> bool {
-    let is_out = state.membership.ownership().is_some_and(|owned| {
-        state
-            .membership
-            .chain()
-            .is_some_and(|chain| chain.bars(node))
-            || last_owner(state, node).is_some_and(|name| owned.owner(name).is_none())
-    });
-    is_out && !state.membership.has_or_gets_seat(node)
+    let Some(ownership) = state.membership.ownership() else {
+        return false;
+    };
+
+    let is_barred_by_record = state
+        .membership
+        .chain()
+        .is_some_and(|chain| chain.bars(node));
+    let has_owner_left =
+        last_owner(state, node).is_some_and(|name| ownership.owner(name).is_none());
+    (is_barred_by_record || has_owner_left) && !state.membership.has_or_gets_seat(node)
 }
 
-/// Whether a node is expelled, or was both revoked and removed here. No token admits it.
-pub(crate) fn is_barred(state: &KernelState, node: &PublicKey) -> bool {
-    let is_marked = state.nodes.by_key(node).is_some_and(|node| {
-        (node.record.standing, node.record.leaving) == (Standing::Revoked, Some(Leaving::Delete))
+/// Returns whether a node is expelled, or this registry's operator has both revoked and removed it.
+/// No token admits such a node.
+pub(crate) fn is_barred(state: &KernelState, key: &PublicKey) -> bool {
+    let is_revoked_and_removed = state.nodes.by_key(key).is_some_and(|node| {
+        node.record.standing == Standing::Revoked && node.record.leaving == Some(Leaving::Delete)
     });
-    (is_marked && !state.membership.has_or_gets_seat(node)) || is_expelled(state, node)
+    let is_barred_by_operator = is_revoked_and_removed && !state.membership.has_or_gets_seat(key);
+
+    is_barred_by_operator || is_expelled(state, key)
 }
 
 /// Checks that a registered node needs no new token or endorsement.
 ///
 /// # Errors
-/// When it is barred, or what admitted it is gone.
+/// If the node is barred, was removed, or has lost the endorsement that admitted it.
 pub fn check_access(state: &KernelState, record: &NodeRecord) -> Result<(), CallRefusal> {
     if is_barred(state, &record.public_key) {
         Err(CallRefusal::Barred)

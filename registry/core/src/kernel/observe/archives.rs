@@ -1,61 +1,69 @@
-//! Archive nodes, which keep the state of every block. State sync cannot restore that, so the replacement of an archive
-//! replays the chain from the genesis.
+//! Makes sure that an archive node, which keeps the state of every block, is replaced by another.
+//!
+//! State sync cannot restore old state, so the replacement replays the chain from the genesis.
 
 use axolotl_common::NodeId;
 
 use crate::kernel::{
-    planner::observed::{Candidate, Observed, ValidatorCondition},
+    planner::{
+        is_victim,
+        observed::{Candidate, Observed},
+    },
     state::KernelState,
 };
 
-fn is_archive(state: &KernelState, label: &NodeId) -> bool {
-    state
-        .nodes
-        .all()
-        .get(label)
-        .is_some_and(|node| node.record.archive)
-        || state
-            .fleet
-            .managed()
-            .get(label)
-            .is_some_and(|managed| managed.record.archive)
+/// Returns whether a node has registered as an archive node, or is to be started as one.
+fn is_archive_node(state: &KernelState, label: &NodeId) -> bool {
+    let node = state.nodes.all().get(label);
+    let managed = state.fleet.managed().get(label);
+    node.is_some_and(|node| node.record.archive)
+        || managed.is_some_and(|managed| managed.record.archive)
 }
 
-/// Whether the replacement of this validator is to be an archive. A halted chain does not wait for a replay.
+/// Returns whether the replacement of the validator `replaced` is to be an archive node.
 pub(crate) fn is_inherited(state: &KernelState, observed: &Observed, replaced: &NodeId) -> bool {
-    let voters = observed.seats.iter().filter(|seat| seat.condition.votes());
-    let mut beats = voters.filter_map(|seat| {
-        state
-            .nodes
-            .by_key(&seat.member.public_key)?
-            .live
-            .beat
-            .as_ref()
-    });
-    is_archive(state, replaced)
-        && observed.recovering.is_none()
-        && observed.voting() >= observed.quorum_now()
-        && beats.any(|(_, beat)| state.membership.origin().is_history_complete(beat.oldest))
+    if !is_archive_node(state, replaced) {
+        return false;
+    }
+
+    // A halted chain must not wait for a replay.
+    let is_chain_live = observed.recovering.is_none() && observed.voting() >= observed.quorum_now();
+    if !is_chain_live {
+        return false;
+    }
+
+    // The replay needs a voting validator that still has every block.
+    observed
+        .seats
+        .iter()
+        .filter(|seat| seat.condition.votes())
+        .filter_map(|seat| state.nodes.by_key(&seat.member.public_key))
+        .filter_map(|node| node.live.beat.as_ref())
+        .any(|(_, beat)| state.membership.origin().is_history_complete(beat.oldest))
 }
 
-/// Keeps ordinary standbys from the only vacant seat if that is an archive's, and an archive can be had.
+/// Drops all candidates but archive nodes, if the only outgoing seat is that of an archive node and
+/// another archive node exists or can be started. Otherwise a standby would take that seat.
 pub(crate) fn reserve_seat(state: &KernelState, observed: &mut Observed) {
-    let mut vacant = observed.seats.iter().filter(|seat| {
-        matches!(
-            seat.condition,
-            ValidatorCondition::Failed { .. } | ValidatorCondition::Leaving { .. }
-        )
-    });
-    let (Some(seat), None) = (vacant.next(), vacant.next()) else {
+    let mut outgoing = observed.seats.iter().filter(|seat| is_victim(seat));
+    let Some(seat) = outgoing.next() else {
         return;
     };
-    let qualifies = |candidate: &Candidate| is_archive(state, &candidate.label);
-    let can_add = observed.runs_nodes && observed.living <= observed.rules.max_living();
-    if is_inherited(state, observed, &seat.member.node_id)
+    if outgoing.next().is_some() {
+        return;
+    }
+
+    let should_reserve = is_inherited(state, observed, &seat.member.node_id)
         && !observed.is_refused()
-        && observed.owners.is_none()
-        && (can_add || observed.candidates.iter().any(qualifies))
-    {
-        observed.candidates.retain(qualifies);
+        && observed.owners.is_none();
+    if !should_reserve {
+        return;
+    }
+
+    // A replacement may exceed the limit on living nodes by one.
+    let can_add_node = observed.runs_nodes && observed.living <= observed.rules.max_living();
+    let is_archive_candidate = |candidate: &Candidate| is_archive_node(state, &candidate.label);
+    if can_add_node || observed.candidates.iter().any(is_archive_candidate) {
+        observed.candidates.retain(is_archive_candidate);
     }
 }

@@ -1,45 +1,61 @@
-//! Derives the disruption budget from the validator sets that may take force.
+//! Derives the disruption budget, which limits how many validators an engine such as Kubernetes may
+//! evict at once. The budget covers the set in force and every set that may take force next.
 
 use axolotl_common::Member;
 
 use crate::kernel::{membership::disruption::Budget, state::KernelState};
 
-/// Fewest validators that a budget protects: of fewer, none can be missed, and a drain would never end.
-const LEAST_PROTECTED: usize = 4;
+/// Smallest validator set that a budget protects. A smaller set cannot spare any validator, so its
+/// budget would block the drain of a machine forever.
+const MIN_PROTECTED_VALIDATORS: usize = 4;
 
 /// Returns the budget that the engine should have.
 pub(crate) fn budget(state: &KernelState) -> Budget {
     let Some(chain) = state.membership.chain() else {
         return Budget::default();
     };
-    let in_force = chain.validators.members();
-    let signed = chain.pending.iter().chain(chain.waiting());
-    let signed = signed.map(|signed| signed.record.members.as_slice());
-    let next: Vec<&[Member]> = signed.chain(state.disruption.held()).collect();
+
+    // Besides the set in force, consider those of the signed records, and that of a record which
+    // will be signed once the engine has its budget.
+    let signed_records = chain.pending.iter().chain(chain.waiting());
+    let possible_sets: Vec<&[Member]> = signed_records
+        .map(|signed| signed.record.members.as_slice())
+        .chain(state.disruption.held())
+        .chain([chain.validators.members()])
+        .collect();
+
     let rule = chain.validators.rule();
-    let needed = |members: &[Member]| match members.len() {
-        n if n < LEAST_PROTECTED => 0,
-        n => rule.quorum(n),
+    let min_available = if state.fleet.is_shut_down() {
+        0
+    } else {
+        possible_sets
+            .iter()
+            .filter(|members| members.len() >= MIN_PROTECTED_VALIDATORS)
+            .map(|members| rule.quorum(members.len()))
+            .max()
+            .unwrap_or_default()
     };
-    let all = next.iter().copied().chain([in_force]);
     let mut budget = Budget {
         epoch: chain.validators.epoch(),
-        min_available: match state.fleet.is_shut_down() {
-            true => 0,
-            false => all.map(needed).max().unwrap_or_default(),
-        },
+        min_available,
         ..Budget::default()
     };
+
     for label in state.fleet.managed().keys() {
         let Some(node) = state.nodes.node_run_by(label) else {
             continue;
         };
         let key = node.record.public_key;
-        let names = |members: &[Member]| members.iter().any(|m| m.public_key == key);
-        let beat = node.live.beat.as_ref();
-        if !names(in_force) || !next.iter().all(|members| names(members)) {
+        let is_in_every_set = possible_sets
+            .iter()
+            .all(|members| members.iter().any(|member| member.public_key == key));
+        let is_voting = node.live.beat.as_ref().is_some_and(|(_, beat)| beat.voting);
+
+        // A validator that keeps its seat but does not vote now is put in neither list, so that the
+        // engine keeps treating it as before.
+        if !is_in_every_set {
             budget.others.insert(label.clone());
-        } else if beat.is_some_and(|(_, beat)| beat.voting) {
+        } else if is_voting {
             budget.validators.insert(label.clone());
         }
     }

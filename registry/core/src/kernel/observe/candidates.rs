@@ -1,4 +1,5 @@
-//! Nodes that could take a seat, and how far they are.
+//! Finds the *candidates*, which are the nodes without a seat that could take one, and decides
+//! whether each is ready for it.
 
 use axolotl_common::{Member, NodeId, registry_api::NodeState};
 
@@ -17,177 +18,256 @@ use crate::{
     },
 };
 
-/// Returns the nodes that do not vote and could.
+/// Returns the candidates, unsorted. There are none before the genesis.
 pub(crate) fn candidates(state: &KernelState, verdicts: &Verdicts, now: Now) -> Vec<Candidate> {
     let Some(chain) = state.membership.chain() else {
         return Vec::new();
     };
     let mut candidates = Vec::new();
+
     for (label, node) in state.nodes.all() {
         let record = &node.record;
-        let out = record.observer
-            || node.has_lost_data()
-            || was_removed(state, record)
-            || record.superseded_by.is_some()
-            || record.leaving.is_some()
-            || state.conduct.is_muted(record)
-            || !state.may_validate(record)
-            || chain.validators.contains(&record.public_key)
-            || chain
-                .validators
-                .members()
-                .iter()
-                .any(|member| is_namesake(state, verdicts, label, member));
         let health = verdicts.get(label).map(|verdict| verdict.state);
         let managed = state.fleet.managed_of(record);
-        let loops = managed.and_then(|managed| managed.backoff.loops_until());
-        let unfit = node
-            .live
-            .beat
-            .as_ref()
-            .is_some_and(|(_, beat)| beat.unfit.is_some());
-        let present = match health {
-            // It is started again, also where the registry has stopped it for an upgrade.
-            Some(NodeState::Failed | NodeState::Stopped) => managed.is_some_and(|managed| {
-                managed.is_wanted() && !managed.is_running() && !swapped_out(managed)
-            }),
-            None => false,
-            Some(NodeState::Starting) => {
-                node.live.heard.is_some() || managed.is_some_and(Managed::is_wanted)
-            }
-            // The late start of a predecessor does not end a drain.
-            Some(_) => managed.is_none_or(|managed| managed.record.stopped != Some(Stop::Drained)),
-        };
-        if out || unfit || !present {
+        let is_candidate = !chain.validators.contains(&record.public_key)
+            && is_eligible(state, node)
+            && !is_label_taken(state, verdicts, label, chain.validators.members())
+            && is_running_or_expected(node, managed, health);
+        if !is_candidate {
             continue;
         }
+
         candidates.push(Candidate {
             label: label.clone(),
             number: record.number,
             member: Some(record.as_member()),
             zone: state.failure_domain(record),
-            stage: if loops.is_some_and(|until| now < until) {
-                // Such a node would be replaced again at once.
-                CandidateStage::Coming(Reason::CrashLoop)
-            } else if !state.speaks_with_validators(record) {
-                CandidateStage::Coming(Reason::OtherProtocol)
-            } else if is_overdue(state, node, now) {
-                // It may have failed together with the validator that it would replace.
-                CandidateStage::Coming(Reason::Unheard)
-            } else {
-                stage(node, health)
+            stage: match find_obstacle(state, node, managed, now) {
+                Some(why) => CandidateStage::Coming(why),
+                None => stage(node, health),
             },
-            instance: managed.map(|m| (m.record.label.clone(), m.record.origin)),
+            instance: managed.map(|managed| (managed.record.label.clone(), managed.record.origin)),
             surplus_since: None,
         });
     }
+
+    // An instance whose node has not registered yet counts too. Otherwise every plan until the
+    // registration would add another node for the same seat.
     for (label, managed) in state.fleet.managed() {
-        if managed.is_wanted()
-            && !managed.record.observer
-            && state.nodes.node_run_by(label).is_none()
-            && !state.nodes.all().contains_key(label)
-            && !swapped_out(managed)
-            && !state.is_unregistered_validator(label)
-        {
-            let why = match managed.ended() {
-                Some(ended) => Reason::of_end(&ended.how, 0),
-                _ => Reason::Starting,
-            };
-            candidates.push(Candidate {
-                label: label.clone(),
-                number: managed.record.number,
-                member: None,
-                zone: managed.zone().cloned(),
-                stage: CandidateStage::Coming(why),
-                instance: Some((label.clone(), managed.record.origin)),
-                surplus_since: None,
-            });
+        if !is_unregistered_candidate(state, label, managed) {
+            continue;
         }
+
+        let why = match managed.ended() {
+            Some(end) => Reason::of_end(&end.how, 0),
+            None => Reason::Starting,
+        };
+        candidates.push(Candidate {
+            label: label.clone(),
+            number: managed.record.number,
+            member: None,
+            zone: managed.zone().cloned(),
+            stage: CandidateStage::Coming(why),
+            instance: Some((label.clone(), managed.record.origin)),
+            surplus_since: None,
+        });
     }
+
     candidates
 }
 
-/// Whether a label is the name on the chain of a running validator. A store from an older backup may have given that validator another
-/// label, and the nodes refuse a record with both.
-fn is_namesake(state: &KernelState, verdicts: &Verdicts, label: &NodeId, member: &Member) -> bool {
-    member.node_id == *label
-        && state
-            .nodes
-            .by_key(&member.public_key)
-            .and_then(|holder| verdicts.get(&holder.record.label))
-            .is_some_and(|verdict| !matches!(verdict.state, NodeState::Failed | NodeState::Stopped))
+/// Returns whether a registered node is allowed and fit to take a seat, and is not departing.
+fn is_eligible(state: &KernelState, node: &Node) -> bool {
+    let record = &node.record;
+    let is_allowed = !record.observer && state.may_validate(record);
+    let is_departing =
+        record.superseded_by.is_some() || record.leaving.is_some() || was_removed(state, record);
+    let is_faulty = reports_unfit(node) || node.has_lost_data() || state.conduct.is_muted(record);
+
+    is_allowed && !is_departing && !is_faulty
 }
 
-/// Whether a node has missed a heartbeat.
-fn is_overdue(state: &KernelState, node: &Node, now: Now) -> bool {
-    let heard = node.live.heard.filter(|_| node.live.beat.is_some());
-    heard.is_some_and(|at| !state.rules.is_news(at, now))
+/// Returns whether a running validator has `label` as its name on the chain.
+///
+/// A store from an older backup may know that validator under another label, and have given its
+/// name to a new node. The nodes would refuse a record that names both.
+fn is_label_taken(
+    state: &KernelState,
+    verdicts: &Verdicts,
+    label: &NodeId,
+    validators: &[Member],
+) -> bool {
+    validators
+        .iter()
+        .filter(|member| member.node_id == *label)
+        .filter_map(|member| state.nodes.by_key(&member.public_key))
+        .filter_map(|validator| verdicts.get(&validator.record.label))
+        .any(|verdict| !matches!(verdict.state, NodeState::Failed | NodeState::Stopped))
 }
 
-/// Whether a node of a compose file is in a crash loop, and has no seat: then it is not started again.
+/// Returns whether a registered node runs, or the registry is going to start it.
+fn is_running_or_expected(
+    node: &Node,
+    managed: Option<&Managed>,
+    health: Option<NodeState>,
+) -> bool {
+    match health {
+        None => false,
+        // The registry restarts a node that has crashed, or that it has stopped for an upgrade.
+        Some(NodeState::Failed | NodeState::Stopped) => managed.is_some_and(|managed| {
+            managed.is_wanted() && !managed.is_running() && !is_external_and_crash_looping(managed)
+        }),
+        Some(NodeState::Starting) => {
+            node.live.heard.is_some() || managed.is_some_and(Managed::is_wanted)
+        }
+        // A drained node stays drained, even if it runs because a call of an earlier registry
+        // process arrived late and started it.
+        Some(_) => managed.is_none_or(|managed| managed.record.stopped != Some(Stop::Drained)),
+    }
+}
+
+/// Returns why a candidate must not take a seat now even if it has caught up, if there is a reason.
+fn find_obstacle(
+    state: &KernelState,
+    node: &Node,
+    managed: Option<&Managed>,
+    now: Now,
+) -> Option<Reason> {
+    let is_in_crash_loop = managed
+        .and_then(|managed| managed.backoff.loops_until())
+        .is_some_and(|until| now < until);
+
+    if is_in_crash_loop {
+        // As a validator, the node would be replaced again at once.
+        Some(Reason::CrashLoop)
+    } else if !state.speaks_with_validators(&node.record) {
+        Some(Reason::OtherProtocol)
+    } else if has_missed_heartbeat(state, node, now) {
+        // The node may have failed together with the validator that it would replace.
+        Some(Reason::Unheard)
+    } else {
+        None
+    }
+}
+
+/// Returns whether an instance is expected to register a new node that may take a seat.
+fn is_unregistered_candidate(state: &KernelState, label: &NodeId, managed: &Managed) -> bool {
+    let will_run = managed.is_wanted() && !is_external_and_crash_looping(managed);
+    if !will_run || managed.record.observer {
+        return false;
+    }
+
+    let has_registered =
+        state.nodes.node_run_by(label).is_some() || state.nodes.all().contains_key(label);
+    !has_registered && !state.is_unregistered_validator(label)
+}
+
+/// Returns whether a node has sent heartbeats, and its next one is overdue.
+fn has_missed_heartbeat(state: &KernelState, node: &Node, now: Now) -> bool {
+    node.live.beat.is_some()
+        && node
+            .live
+            .heard
+            .is_some_and(|last_seen| !state.rules.is_news(last_seen, now))
+}
+
+/// Returns whether a node's last heartbeat says that it must not vote.
+fn reports_unfit(node: &Node) -> bool {
+    node.live
+        .beat
+        .as_ref()
+        .is_some_and(|(_, beat)| beat.unfit.is_some())
+}
+
+/// Returns whether a node that another tool created is in a crash loop and has no seat. The
+/// registry does not start such a node again.
 pub(crate) fn is_given_up(state: &KernelState, managed: &Managed) -> bool {
-    swapped_out(managed) && !state.is_member(&managed.record.label)
+    is_external_and_crash_looping(managed) && !state.is_member(&managed.record.label)
 }
 
-/// Whether the removal of a node's instance was ordered or is done, although the node may still run or come back with its machine. It
-/// gets no seat: nothing starts it again, and its data is to be removed.
-fn was_removed(state: &KernelState, record: &NodeRecord) -> bool {
-    let instance = record.instance.as_ref();
-    instance.is_some_and(|instance| match state.fleet.managed().get(instance) {
-        Some(managed) => managed.record.removing.is_some(),
-        None => state.feature_requests.removed.contains(instance),
-    })
-}
-
-/// Returns how many nodes that may be validators are alive or should be: those of the runtime that run or are
-/// started again, and others that report. Unfit validators do not count: they keep their seats until all successors run.
-pub(crate) fn living(state: &KernelState, verdicts: &Verdicts) -> usize {
-    let is_unfit = |node: &Node| {
-        node.live
-            .beat
-            .as_ref()
-            .is_some_and(|(_, beat)| beat.unfit.is_some())
-            && state.membership.has_or_gets_seat(&node.record.public_key)
-    };
-    let places = state.fleet.managed().values();
-    let run = places
-        .filter(|managed| {
-            !state
-                .nodes
-                .node_run_by(&managed.record.label)
-                .is_some_and(is_unfit)
-        })
-        .filter(|managed| !managed.record.observer)
-        .filter(|managed| managed.is_running() || managed.is_wanted())
-        .count();
-    let heard = |(label, node): &(&NodeId, &Node)| {
-        let health = verdicts.get(*label).map(|verdict| verdict.state);
-        state.fleet.managed_of(&node.record).is_none()
-            && !was_removed(state, &node.record)
-            && node.record.superseded_by.is_none()
-            && !node.record.observer
-            && state.may_validate(&node.record)
-            && !matches!(health, Some(NodeState::Failed | NodeState::Stopped) | None)
-    };
-    run + state.nodes.all().iter().filter(heard).count()
-}
-
-/// Whether a node of a compose file is in a crash loop and another one has taken its seat.
-fn swapped_out(managed: &Managed) -> bool {
+/// Returns whether a node that another tool created, such as Compose, is in a crash loop.
+fn is_external_and_crash_looping(managed: &Managed) -> bool {
     managed.record.origin == InstanceOrigin::Given && managed.backoff.loops_until().is_some()
 }
 
-pub(crate) fn stage(node: &Node, state: Option<NodeState>) -> CandidateStage {
-    let Some((at, beat)) = node.live.beat.as_ref() else {
+/// Returns whether the removal of a node's instance was ordered or is done.
+///
+/// The node may still run, or come back with its machine. It gets no seat even so, because nothing
+/// would restart it and its data is to be deleted.
+fn was_removed(state: &KernelState, record: &NodeRecord) -> bool {
+    let Some(instance) = &record.instance else {
+        return false;
+    };
+    match state.fleet.managed().get(instance) {
+        Some(managed) => managed.record.removing.is_some(),
+        None => state.feature_requests.removed.contains(instance),
+    }
+}
+
+/// Returns how many nodes count against `MAX_NODES`: those that are or may become validators, and
+/// that run or are being started.
+pub(crate) fn living(state: &KernelState, verdicts: &Verdicts) -> usize {
+    // A managed validator that is unfit does not count. Such validators keep their seats until all
+    // their successors run, so counting them could leave no room for those successors.
+    let runs_unfit_validator = |managed: &Managed| {
+        let node = state.nodes.node_run_by(&managed.record.label);
+        node.is_some_and(|node| {
+            reports_unfit(node) && state.membership.has_or_gets_seat(&node.record.public_key)
+        })
+    };
+    let managed_count = state
+        .fleet
+        .managed()
+        .values()
+        .filter(|managed| !managed.record.observer && !runs_unfit_validator(managed))
+        .filter(|managed| managed.is_running() || managed.is_wanted())
+        .count();
+
+    let is_unmanaged_and_eligible = |record: &NodeRecord| {
+        state.fleet.managed_of(record).is_none()
+            && !was_removed(state, record)
+            && record.superseded_by.is_none()
+            && !record.observer
+            && state.may_validate(record)
+    };
+    let is_alive = |label: &NodeId| {
+        verdicts
+            .get(label)
+            .is_some_and(|verdict| !matches!(verdict.state, NodeState::Failed | NodeState::Stopped))
+    };
+    let unmanaged_count = state
+        .nodes
+        .all()
+        .iter()
+        .filter(|(label, node)| is_unmanaged_and_eligible(&node.record) && is_alive(label))
+        .count();
+
+    managed_count + unmanaged_count
+}
+
+/// Returns whether a node has caught up far enough to take a seat, or how far it has come.
+pub(crate) fn stage(node: &Node, health: Option<NodeState>) -> CandidateStage {
+    let Some((received_at, beat)) = node.live.beat.as_ref() else {
         return CandidateStage::Coming(Reason::NoHeartbeatYet);
     };
-    match (state, node.live.caught_up_since) {
-        (Some(NodeState::Healthy), Some(since)) if at.saturating_sub(since) >= CAUGHT_UP_FOR => {
+
+    if health == Some(NodeState::Healthy)
+        && let Some(caught_up_since) = node.live.caught_up_since
+    {
+        // Measure up to the last heartbeat, since only that shows that the node has kept up.
+        return if received_at.saturating_sub(caught_up_since) >= CAUGHT_UP_FOR {
             CandidateStage::Ready
-        }
-        (Some(NodeState::Healthy), Some(_)) => CandidateStage::Coming(Reason::JustCaughtUp),
-        (Some(NodeState::Failed), _) => CandidateStage::Coming(Reason::Restarting),
-        _ if beat.syncing => CandidateStage::Coming(Reason::Syncing),
-        _ => CandidateStage::Coming(Reason::Behind),
+        } else {
+            CandidateStage::Coming(Reason::JustCaughtUp)
+        };
     }
+
+    let why = if health == Some(NodeState::Failed) {
+        Reason::Restarting
+    } else if beat.syncing {
+        Reason::Syncing
+    } else {
+        Reason::Behind
+    };
+    CandidateStage::Coming(why)
 }

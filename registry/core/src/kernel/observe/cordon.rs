@@ -1,5 +1,7 @@
-//! What a cordon changes in the planner's input: the zone's absence is no failure, and its nodes take no seat. Both give
-//! way to healing.
+//! Applies a *cordon*, the planned absence of a zone, to the planner's input.
+//!
+//! The zone's nodes are *excused*: their absence does not count as a failure. Its candidates take
+//! no seat. Both rules are suspended where healing requires it.
 
 use crate::{
     kernel::{
@@ -16,11 +18,14 @@ use crate::{
 
 /// Returns the nodes whose absence is planned.
 pub(crate) fn excused(state: &KernelState) -> impl Iterator<Item = &Node> {
-    let nodes = state.nodes.all().values();
-    nodes.filter(move |node| state.is_cordoned(&node.record.label))
+    state
+        .nodes
+        .all()
+        .values()
+        .filter(move |node| state.is_cordoned(&node.record.label))
 }
 
-/// Returns those of them that stand by for a seat.
+/// Returns the excused nodes that have no seat, and could take one.
 pub(crate) fn excused_spares(state: &KernelState) -> impl Iterator<Item = &Node> {
     excused(state).filter(move |node| {
         let record = &node.record;
@@ -30,57 +35,69 @@ pub(crate) fn excused_spares(state: &KernelState) -> impl Iterator<Item = &Node>
     })
 }
 
-/// Applies the cordon, if there is one.
+/// Applies the cordon, if one is requested.
 pub(super) fn apply(state: &KernelState, observed: &mut Observed) {
-    let Some(claim) = &state.feature_requests.cordon else {
+    let Some(request) = &state.feature_requests.cordon else {
         return;
     };
-    excuse_seats(state, claim, observed);
-    withhold_candidates(state, claim, observed);
+
+    excuse_seats(state, request, observed);
+    withhold_candidates(state, request, observed);
+
     let cordon = Cordon {
-        zone: claim.zone.clone(),
-        drains: claim.drains,
+        zone: request.zone.clone(),
+        drains: request.drains,
         instances: excused(state)
             .filter_map(|node| node.record.instance.clone())
             .collect(),
         spares: excused_spares(state).count(),
     };
-    for place in &mut observed.places {
-        if cordon.instances.contains(&place.label) {
-            place.useless = None;
+
+    // An excused instance is expected back, so it must not be removed for being down or silent.
+    for instance in &mut observed.places {
+        if cordon.instances.contains(&instance.label) {
+            instance.useless = None;
         }
     }
     observed.cordon = Some(cordon);
 }
 
-/// Whether switching a machine off or on explains a condition.
-fn is_absence(condition: &ValidatorCondition) -> bool {
+/// Returns whether switching a machine off or on explains a validator's condition.
+fn is_explained_by_maintenance(condition: &ValidatorCondition) -> bool {
     match condition {
-        ValidatorCondition::Failed { why, votes, .. } => {
-            !votes && !matches!(why, Reason::Vacant | Reason::RevokedByOwner)
+        ValidatorCondition::Failed { why, .. } => {
+            !condition.votes() && !matches!(why, Reason::Vacant | Reason::RevokedByOwner)
         }
         ValidatorCondition::Waiting { why, .. } => *why == Reason::VotesMissing,
         ValidatorCondition::Live | ValidatorCondition::Leaving { .. } => false,
     }
 }
 
-fn excuse_seats(state: &KernelState, claim: &CordonRequest, observed: &mut Observed) {
-    let left = observed
+/// Lets the absent validators of the cordoned zone keep their seats, unless the quorum is lost.
+fn excuse_seats(state: &KernelState, request: &CordonRequest, observed: &mut Observed) {
+    // Without a quorum no seat is excused, because a recovery must fill every seat that has no
+    // survivor.
+    let remaining_validators = observed
         .seats
         .iter()
-        .filter(|seat| !seat.condition.is_lost());
-    // A recovery must fill every seat without a survivor.
-    let keeps_seats = left.count() >= observed.quorum_now()
+        .filter(|seat| !seat.condition.is_lost())
+        .count();
+    let may_excuse = remaining_validators >= observed.quorum_now()
         && observed.recovering.is_none()
         && !mutant!(ReservedSeatReplaced);
+
     for seat in &mut observed.seats {
         let label = state.nodes.labels().get(&seat.member.public_key);
-        if !label.is_some_and(|label| state.is_cordoned(label)) {
+        let is_cordoned = label.is_some_and(|label| state.is_cordoned(label));
+        if !is_cordoned {
             continue;
         }
-        // An evicted pod has no machine until it is scheduled again.
-        seat.zone.get_or_insert_with(|| claim.zone.clone());
-        if keeps_seats && is_absence(&seat.condition) {
+
+        // An evicted pod has no machine, and thus no zone, until it is scheduled again. Its seat
+        // still counts for the cordoned zone.
+        seat.zone.get_or_insert_with(|| request.zone.clone());
+
+        if may_excuse && is_explained_by_maintenance(&seat.condition) {
             seat.silence = None;
             seat.condition = ValidatorCondition::Waiting {
                 why: Reason::Maintenance,
@@ -90,27 +107,39 @@ fn excuse_seats(state: &KernelState, claim: &CordonRequest, observed: &mut Obser
     }
 }
 
-/// Leaves the zone's spares to failures only, as the last choice: a seat that may go is better than one that is gone.
-fn withhold_candidates(state: &KernelState, claim: &CordonRequest, observed: &mut Observed) {
-    let has_failed = |seat: &Seat| {
+/// Keeps the candidates in the cordoned zone from taking a seat.
+///
+/// The exception is a failure, for which a ready candidate in the zone is the last choice. A
+/// validator that may be switched off soon is still better than one that has failed.
+fn withhold_candidates(state: &KernelState, request: &CordonRequest, observed: &mut Observed) {
+    let needs_replacement = |seat: &Seat| {
         seat.condition.is_lost() || matches!(seat.condition, ValidatorCondition::Failed { .. })
     };
-    let heals = observed.recovering.is_some() || observed.seats.iter().any(has_failed);
-    let is_inside = |one: &Candidate| match &one.zone {
-        Some(zone) => *zone == claim.zone,
-        None => state.is_cordoned(&one.label),
+    let is_healing = observed.recovering.is_some() || observed.seats.iter().any(needs_replacement);
+    let is_in_zone = |candidate: &Candidate| match &candidate.zone {
+        Some(zone) => *zone == request.zone,
+        None => state.is_cordoned(&candidate.label),
     };
-    observed.candidates.retain_mut(|one| {
-        if !is_inside(one) || (heals && one.stage == CandidateStage::Ready) {
+
+    observed.candidates.retain_mut(|candidate| {
+        if !is_in_zone(candidate) {
             return true;
         }
-        if one.stage == CandidateStage::Ready {
-            one.stage = CandidateStage::Coming(Reason::Maintenance);
+        if candidate.stage == CandidateStage::Ready {
+            if is_healing {
+                return true;
+            }
+            candidate.stage = CandidateStage::Coming(Reason::Maintenance);
         }
-        // The runtime had no other place for a new node. Unless that one counts, more and more are added.
-        one.instance.is_some() && !state.is_cordoned(&one.label)
+
+        // A managed node in the zone that is not excused is a new one, for which the runtime had no
+        // other zone. It must stay a candidate, or the planner would keep adding nodes.
+        candidate.instance.is_some() && !state.is_cordoned(&candidate.label)
     });
-    observed
-        .candidates
-        .sort_by_key(|one| (one.stage != CandidateStage::Ready, is_inside(one)));
+
+    // The sort is stable, so the order of placement holds within each group.
+    observed.candidates.sort_by_key(|candidate| {
+        let is_not_ready = candidate.stage != CandidateStage::Ready;
+        (is_not_ready, is_in_zone(candidate))
+    });
 }

@@ -1,7 +1,11 @@
-//! Whether the runtime proves that a quorum is lost, so that a recovery need not wait for validators to return.
+//! Decides from the runtime's reports of exits whether a recovery should wait for validators.
 //!
-//! Only a validator that somebody stopped or removed counts: nothing will start it again. One that crashed, was evicted or is being
-//! upgraded is restarted first, and silence proves nothing. The validators' own veto is not affected.
+//! This applies only to a chain with `exitVetoMs`, whose validators shorten their veto when they
+//! see their peers exit. Nothing here changes that veto.
+//!
+//! Only a validator that an operator stopped or removed proves a loss, because nothing will start
+//! it again. One that crashed, was evicted or is being upgraded is restarted first, and silence
+//! proves nothing.
 
 use axolotl_common::Member;
 
@@ -14,50 +18,78 @@ use crate::{
     mutant,
 };
 
-/// Returns whether so many validators were stopped on purpose that the others are no quorum, on a chain with `exitVetoMs`.
+/// Returns whether so many validators were stopped on purpose that the others cannot form a quorum.
+/// A recovery then need not wait for them to return.
 pub(super) fn are_proven(state: &KernelState, now: Now) -> bool {
     let Some(chain) = state.membership.chain() else {
         return false;
     };
-    let has_exited = |member: &&Member| {
-        state.nodes.by_key(&member.public_key).is_some_and(|node| {
-            let managed = state.fleet.managed_of(&node.record);
-            let is_stopped = managed.is_some_and(|managed| {
-                let is_deliberate = managed.record.stopped.is_some() || mutant!(CrashSkipsProbe);
-                is_deliberate && !managed.is_running()
-            });
-            is_stopped && node.live.heard.is_none()
-        })
-    };
-    let set = &chain.validators;
+    if chain.document.axolotl().timing.exit_veto_ms.is_none() {
+        return false;
+    }
+
     // An operator who stops or starts nodes one by one gets the usual grace period.
-    let is_operator_done = state
+    let is_in_grace_period = state
         .fleet
         .hands_off_until()
-        .is_none_or(|until| until <= now);
-    // One of several engines may be unreachable, after a shutdown that stopped its validators cleanly.
-    let has_one_engine = state.rules.zones.is_empty();
-    chain.document.axolotl().timing.exit_veto_ms.is_some()
-        && is_operator_done
-        && has_one_engine
-        && set.members().iter().filter(has_exited).count() >= set.blocking_minority()
+        .is_some_and(|until| now < until);
+    if is_in_grace_period {
+        return false;
+    }
+
+    // With zones, the runtime uses several engines. After a shutdown that stopped the validators
+    // cleanly, one engine may merely be unreachable, so their exits prove nothing.
+    if !state.rules.zones.is_empty() {
+        return false;
+    }
+
+    let stopped_validators = chain
+        .validators
+        .members()
+        .iter()
+        .filter(|member| has_exited_deliberately(state, member))
+        .count();
+    stopped_validators >= chain.validators.blocking_minority()
 }
 
-/// Returns whether validators that are being restarted would complete a quorum. Their peers have seen them exit, so on a chain with
-/// `exitVetoMs` the veto no longer gives them the time; each has `unhealthy_after`.
+/// Returns whether a validator was stopped on purpose, and has not reported since its exit.
+fn has_exited_deliberately(state: &KernelState, member: &Member) -> bool {
+    let Some(node) = state.nodes.by_key(&member.public_key) else {
+        return false;
+    };
+    let Some(managed) = state.fleet.managed_of(&node.record) else {
+        return false;
+    };
+
+    let is_deliberate = managed.record.stopped.is_some() || mutant!(CrashSkipsProbe);
+    is_deliberate && !managed.is_running() && node.live.heard.is_none()
+}
+
+/// Returns whether the validators that are being restarted would complete a quorum.
+///
+/// Their peers have seen them exit, so the shortened veto no longer gives them time to return. The
+/// registry therefore waits up to `unhealthy_after` for each of them.
 pub(super) fn awaits_restarts(state: &KernelState, seats: &[Seat], now: Now) -> bool {
     let Some(chain) = state.membership.chain() else {
         return false;
     };
+    if chain.document.axolotl().timing.exit_veto_ms.is_none() {
+        return false;
+    }
+
     let is_restarting = |seat: &&Seat| {
-        let is_awaited = matches!(seat.condition, ValidatorCondition::Waiting { until: Some(until), .. } if now < until);
-        is_awaited && seat.running.is_some()
+        let is_managed = seat.running.is_some();
+        let has_time_left = match seat.condition {
+            ValidatorCondition::Waiting { until, .. } => until.is_some_and(|until| now < until),
+            _ => false,
+        };
+        is_managed && has_time_left
     };
-    let restarting = seats.iter().filter(is_restarting).count();
-    let live = seats
+    let restarting_count = seats.iter().filter(is_restarting).count();
+    let live_count = seats
         .iter()
-        .filter(|seat| seat.condition == ValidatorCondition::Live);
-    chain.document.axolotl().timing.exit_veto_ms.is_some()
-        && restarting > 0
-        && restarting + live.count() >= chain.validators.quorum()
+        .filter(|seat| seat.condition == ValidatorCondition::Live)
+        .count();
+
+    restarting_count > 0 && restarting_count + live_count >= chain.validators.quorum()
 }

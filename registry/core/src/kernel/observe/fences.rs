@@ -1,4 +1,5 @@
-//! Reasons why this registry must not act: its store may be stale, or another registry may be active.
+//! Finds *fences*: reasons why this registry must not act, because its store may be stale or
+//! another registry may be active.
 
 use axolotl_common::{Member, NodeId};
 
@@ -12,16 +13,16 @@ use crate::{
     types::reason::Fence,
 };
 
-/// Returns the heads and epochs of nodes that report in time.
+/// Returns the heads and epochs of the nodes that report in time.
 pub(crate) fn reports(state: &KernelState, now: Now) -> Vec<ChainReport> {
-    let in_time = |at: &Now| now.saturating_sub(*at) < state.rules.timings.unhealthy_after;
     state
         .nodes
         .all()
         .values()
         .filter_map(|node| {
-            let (at, beat) = node.live.beat.as_ref()?;
-            in_time(at).then_some(ChainReport {
+            let (received_at, beat) = node.live.beat.as_ref()?;
+            let is_in_time = now.saturating_sub(*received_at) < state.rules.timings.unhealthy_after;
+            is_in_time.then_some(ChainReport {
                 key: node.record.public_key,
                 height: beat.height,
                 epoch: beat.epoch,
@@ -31,15 +32,17 @@ pub(crate) fn reports(state: &KernelState, now: Now) -> Vec<ChainReport> {
         .collect()
 }
 
-/// Returns a reason when this store is older than the chain: then the members must not be changed.
+/// Returns a fence if this store is older than the chain, and so must not change the validators.
 pub(crate) fn outdated(state: &KernelState, now: Now) -> Option<Fence> {
     let chain = state.membership.chain()?;
     let reported = chain.is_outdated(&reports(state, now))?;
     Some(Fence::OldStore { reported })
 }
 
-/// Returns a reason to create no node when too few validators have called this process. On a copy of the store all
-/// nodes on record seem to be gone: they run elsewhere, and call the registry that they know.
+/// Returns an inhibitor against creating nodes if too few validators have called this process.
+///
+/// To a registry on a copy of the store, all nodes seem to be gone: they run elsewhere, and call
+/// the registry that they know.
 pub(crate) fn no_contact(state: &KernelState) -> Option<Inhibitor> {
     let set = &state.membership.chain()?.validators;
     let has_called = |member: &&Member| {
@@ -47,86 +50,98 @@ pub(crate) fn no_contact(state: &KernelState) -> Option<Inhibitor> {
         node.is_some_and(|node| node.live.heard.is_some() || node.live.called_before)
     };
     let have = set.members().iter().filter(has_called).count();
-    let needed = match state.recovering {
-        // An operator may accept that a single survivor goes on.
-        Some(_) => 1,
-        None => set.rule().byzantine_faults(set.len()) + 1,
+
+    // Normally at least one honest validator must have called. In a recovery any one is enough,
+    // because an operator may let the chain continue from a single survivor.
+    let needed = if state.recovering.is_some() {
+        1
+    } else {
+        set.rule().byzantine_faults(set.len()) + 1
     };
     (have < needed).then_some(Inhibitor::Contact { have, needed })
 }
 
-/// Returns why the registry must not act on nodes or validators, if so: its archive contradicts the site, its store is older than the
-/// chain, the validators refuse it, or another registry may hold the lease.
+/// Returns why the registry must not act on nodes or validators, if there is a reason.
+///
+/// The reasons are checked in this order: the archive contradicts the site, the store is older than
+/// the chain, the validators refuse this registry, or another registry may hold the lease.
 pub(crate) fn fence(state: &KernelState, recovery: &Recovery, now: Now) -> Option<Fence> {
-    let refused = || recovery.refused(&state.membership.chain()?.validators);
+    let refused_by_validators = || recovery.refused(&state.membership.chain()?.validators);
     frontier::fence(state, now)
         .or_else(|| outdated(state, now))
-        .or_else(refused)
+        .or_else(refused_by_validators)
         .or_else(|| state.lapsed(now))
 }
 
-/// Returns the sign of an existing chain, if this store has no genesis: then it must not form one.
+/// Returns a fence if this store has no genesis, but there is evidence that a chain already exists.
+/// The store must then not form a genesis.
 pub(crate) fn other_chain(state: &KernelState) -> Option<Fence> {
     if state.membership.chain().is_some() {
         return None;
     }
-    let orphans = state.fleet.orphans().filter(|nodes| !nodes.is_empty());
-    let orphans = orphans.map(|nodes| Fence::OrphanedData {
-        nodes: nodes.to_vec(),
-        platform: state.rules.platform,
-    });
-    orphans.or(state
-        .membership
-        .foreign()
-        .map(|genesis| Fence::ForeignGenesis {
-            genesis,
-            platform: state.rules.platform,
-        }))
+    let platform = state.rules.platform;
+
+    // The runtime holds data of nodes that this store did not create.
+    if let Some(orphans) = state.fleet.orphans()
+        && !orphans.is_empty()
+    {
+        let nodes = orphans.to_vec();
+        return Some(Fence::OrphanedData { nodes, platform });
+    }
+
+    // A node has presented a genesis that this store does not know.
+    let genesis = state.membership.foreign()?;
+    Some(Fence::ForeignGenesis { genesis, platform })
 }
 
-/// Whether a genesis may be formed: the runtime was listed, and nothing points to an existing chain.
+/// Returns whether a genesis may be formed: the runtime has listed its nodes, and nothing points to
+/// an existing chain.
 pub(crate) fn may_form(state: &KernelState) -> bool {
-    state.membership.chain().is_none()
-        && state.fleet.orphans().is_some()
-        && other_chain(state).is_none()
+    let has_runtime_listing = state.fleet.orphans().is_some();
+    state.membership.chain().is_none() && has_runtime_listing && other_chain(state).is_none()
 }
 
-/// Whether the removal of a managed node may start or go on. It is irrevocable, so it never starts for a node that has a seat, or
-/// gets one by a record or by the draft of a recovery: these may be newer than the plan.
+/// Returns whether the removal of a managed node may start or continue.
+///
+/// A removal is irrevocable, so it never starts for a node that has a seat, or gets one by a record
+/// or by the draft of a recovery. The record or draft may be newer than the plan with the removal.
 pub(crate) fn may_remove(state: &KernelState, recovery: &Recovery, label: &NodeId) -> bool {
-    let managed = state.fleet.managed().get(label);
-    let node = state.nodes.node_run_by(label);
-    let is_seated = state.is_member(label)
-        || node.is_some_and(|node| recovery.is_drafted(&node.record.public_key));
-    managed.is_some_and(|managed| managed.record.removing.is_some())
-        || !is_seated
-        || mutant!(SeatedNodeRemoved)
+    let has_removal_started = state
+        .fleet
+        .managed()
+        .get(label)
+        .is_some_and(|managed| managed.record.removing.is_some());
+    let is_in_draft = state
+        .nodes
+        .node_run_by(label)
+        .is_some_and(|node| recovery.is_drafted(&node.record.public_key));
+    let has_or_gets_seat = state.is_member(label) || is_in_draft;
+
+    has_removal_started || !has_or_gets_seat || mutant!(SeatedNodeRemoved)
 }
 
-/// Whether every validator runs on this machine, so that its local lease excludes any other registry.
+/// Returns whether every present and incoming validator runs on this machine. If so, the machine's
+/// local lease is enough to exclude any other registry.
 pub(crate) fn runs_all_validators(state: &KernelState) -> bool {
-    let KernelState {
-        membership,
-        nodes,
-        fleet,
-        ..
-    } = state;
-    let chain = membership.chain();
-    let is_local = |member: &Member| {
-        let record = nodes.by_key(&member.public_key).map(|node| &node.record);
-        // Another key has taken over the instance of a superseded one, and may have been removed with it since.
-        record.is_some_and(|record| {
-            record.instance.as_ref().is_some_and(|instance| {
-                fleet.managed().contains_key(instance) || record.superseded_by.is_some()
-            })
-        })
+    let Some(chain) = state.membership.chain() else {
+        return false;
     };
-    chain.is_some_and(|chain| {
-        chain
-            .validators
-            .members()
-            .iter()
-            .chain(chain.called())
-            .all(is_local)
-    })
+
+    let runs_locally = |member: &Member| {
+        let Some(node) = state.nodes.by_key(&member.public_key) else {
+            return false;
+        };
+        let Some(instance) = &node.record.instance else {
+            return false;
+        };
+        // A superseded validator ran here even if its instance is no longer managed. Another key
+        // took that instance over, and may have been removed together with it.
+        state.fleet.managed().contains_key(instance) || node.record.superseded_by.is_some()
+    };
+    chain
+        .validators
+        .members()
+        .iter()
+        .chain(chain.called())
+        .all(runs_locally)
 }

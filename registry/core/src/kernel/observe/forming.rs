@@ -1,4 +1,4 @@
-//! Forming of the genesis: its validators, and the nodes that are still missing.
+//! Chooses the validators of the genesis, and reports what it waits for until it can be formed.
 
 use std::fmt;
 
@@ -12,42 +12,52 @@ use crate::{
     types::{node::NodeRecord, rights::Standing, text::names},
 };
 
-/// Returns the nodes that may become validators of the genesis: registered, approved, no observers, and not
-/// superseded by another key. The node that claims to lead comes first, then the others by number.
+/// Returns the nodes that may become validators of the genesis. A node that registered as the
+/// leader comes first, and the others follow by number.
 pub(crate) fn candidates(state: &KernelState) -> Vec<&NodeRecord> {
-    let mut candidates: Vec<&NodeRecord> = state
+    let is_eligible = |record: &&NodeRecord| {
+        // If the genesis template names the owners' validators, no other node qualifies.
+        let fits_template =
+            state.founders.is_empty() || state.founders.contains(&record.public_key);
+        !record.observer
+            && record.superseded_by.is_none()
+            && state.may_validate(record)
+            && fits_template
+    };
+
+    let mut records: Vec<&NodeRecord> = state
         .nodes
         .all()
         .values()
         .map(|node| &node.record)
-        .filter(|record| !record.observer && record.superseded_by.is_none())
-        .filter(|record| state.may_validate(record))
-        .filter(|record| state.founders.is_empty() || state.founders.contains(&record.public_key))
+        .filter(is_eligible)
         .collect();
-    candidates.sort_by_key(|record| (!record.is_leader, record.number));
-    candidates
+    records.sort_by_key(|record| (!record.is_leader, record.number));
+    records
 }
 
-/// Returns the validators of the genesis once enough nodes have registered; `None` when the genesis is formed
-/// already or may not be formed.
+/// Returns the validators of the genesis once enough nodes have registered. Returns `None` if the
+/// genesis is already formed, or must not be formed.
 pub(crate) fn validators(state: &KernelState) -> Option<Vec<Member>> {
     if !fences::may_form(state) {
         return None;
     }
-    let candidates = candidates(state);
-    let wanted = state.genesis_size();
-    if candidates.len() < wanted {
+
+    let records = candidates(state);
+    let genesis_size = state.genesis_size();
+    if records.len() < genesis_size {
         return None;
     }
-    let member = |record: &&NodeRecord| Member {
+
+    let members = records.iter().take(genesis_size).map(|record| Member {
         node_id: record.label.clone(),
         public_key: record.public_key,
         volume_id: record.volume_id,
-    };
-    Some(candidates.iter().take(wanted).map(member).collect())
+    });
+    Some(members.collect())
 }
 
-/// Returns how many nodes are missing for the genesis.
+/// Returns how many more nodes must register before the genesis can be formed.
 pub(crate) fn waiting_for(state: &KernelState) -> usize {
     if state.membership.chain().is_some() {
         return 0;
@@ -95,9 +105,11 @@ impl fmt::Display for GenesisWait {
                     f,
                     "{registered} of {wanted} nodes have registered, waiting for {missing} more"
                 )?;
+
                 if !started.is_empty() {
                     write!(f, ": {}", names(started, ", "))?;
                 }
+
                 if unapproved.is_empty() {
                     return Ok(());
                 }
@@ -124,36 +136,50 @@ pub(crate) fn awaited(state: &KernelState) -> Option<GenesisWait> {
     if let Some(genesis) = state.membership.foreign() {
         return Some(GenesisWait::ChainExists { genesis });
     }
-    let labels = state.fleet.managed().keys();
-    let started = labels.filter(|label| state.nodes.node_run_by(label).is_none());
+
+    let unregistered_instances = state
+        .fleet
+        .managed()
+        .keys()
+        .filter(|label| state.nodes.node_run_by(label).is_none())
+        .cloned()
+        .collect();
     Some(GenesisWait::NodesAwaited {
         registered: candidates(state).len(),
         wanted: state.genesis_size(),
         missing: waiting_for(state),
-        started: started.cloned().collect(),
+        started: unregistered_instances,
         unapproved: unapproved(state, |_| true),
     })
 }
 
-/// Returns the nodes that could become validators once an operator approved them.
+/// Returns the nodes that satisfy `is_ready`, and lack only an operator's approval to become
+/// validators.
 pub(crate) fn unapproved(state: &KernelState, is_ready: impl Fn(&Node) -> bool) -> Vec<NodeId> {
-    // An operator's approval gives no owned seat.
-    if state.membership.ownership().is_some() || !state.founders.is_empty() {
+    // Where seats have owners, an operator's approval cannot give a node a seat.
+    let has_owners = state.membership.ownership().is_some() || !state.founders.is_empty();
+    if has_owners {
         return Vec::new();
     }
-    let waits = |node: &&Node| {
-        let record = &node.record;
-        !record.observer
+
+    let awaits_approval = |record: &NodeRecord| {
+        let has_equivocated = state
+            .conduct
+            .equivocations()
+            .contains_key(&record.public_key);
+        let is_otherwise_eligible = !record.observer
             && record.superseded_by.is_none()
             && record.leaving.is_none()
+            && !has_equivocated;
+        is_otherwise_eligible
             && record.standing == Standing::Undecided
-            && !state
-                .conduct
-                .equivocations()
-                .contains_key(&record.public_key)
             && !state.may_validate(record)
-            && is_ready(node)
     };
-    let nodes = state.nodes.all().values().filter(waits);
-    nodes.map(|node| node.record.label.clone()).collect()
+    state
+        .nodes
+        .all()
+        .values()
+        .filter(|node| awaits_approval(&node.record) && is_ready(node))
+        .map(|node| node.record.label.clone())
+        .collect()
 }

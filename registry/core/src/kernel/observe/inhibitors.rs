@@ -1,4 +1,4 @@
-//! The conditions that restrict the planner.
+//! Collects the inhibitors, the conditions that restrict the planner, from the kernel's state.
 
 use std::time::Duration;
 
@@ -9,48 +9,70 @@ use crate::{
     types::reason::Fence,
 };
 
-/// Time in which a node that was stopped can return as a spare, with its data. Its successor would have to copy the state.
-const RETURN_GRACE: Duration = Duration::from_secs(5);
+/// Time in which a stopped node may return as a spare before a new spare is added. The stopped node
+/// still has its data, whereas a new one would need a state sync.
+const SPARE_RETURN_GRACE: Duration = Duration::from_secs(5);
 
 /// Returns the inhibitors, including those whose timer has expired.
 pub(crate) fn inhibitors(state: &KernelState, fence: Option<Fence>, now: Now) -> Vec<Inhibitor> {
     let fleet = &state.fleet;
+    let mut inhibitors = Vec::new();
+
+    inhibitors.extend(fence_inhibitor(state, fence, now));
+
+    if let Some(fault) = refusals::of_new_nodes(state).cloned() {
+        inhibitors.push(Inhibitor::CannotHeal { fault });
+    }
+    if let Some(until) = fleet.spawn_not_before() {
+        inhibitors.push(Inhibitor::SpawnPause { until });
+    }
+    if let Some(until) = fleet.hands_off_until() {
+        inhibitors.push(Inhibitor::GracePeriod { until });
+    }
+    if let Some(until) = spare_may_return_until(state) {
+        inhibitors.push(Inhibitor::SpareMayReturn { until });
+    }
+    if fleet.runs_nodes() {
+        inhibitors.extend(fences::no_contact(state));
+    }
+
+    let awaits_first_block = state.membership.chain().is_some_and(|chain| {
+        let head = state.head(now);
+        head == chain.document.origin().height() || chain.awaits_first_block(head)
+    });
+    if awaits_first_block {
+        inhibitors.push(Inhibitor::FirstBlock);
+    }
+
+    inhibitors
+}
+
+/// Returns the inhibitor for `fence`, for an existing chain or for an unconfirmed store.
+fn fence_inhibitor(state: &KernelState, fence: Option<Fence>, now: Now) -> Option<Inhibitor> {
     let fence = fence.or_else(|| fences::other_chain(state));
-    // Validators reject a restored store until its take-over, for which they must run.
-    // Nodes must also run to be compared with the archive.
-    let may_restart =
+
+    // Two cases must still permit restarts, because only running nodes can resolve them. A restored
+    // store needs the validators for its takeover, and a site that the archive contradicts needs
+    // its nodes for the comparison with the archive.
+    let needs_running_nodes =
         state.provenance.is_unconfirmed() || fence.as_ref().is_some_and(Fence::needs_restore);
-    let fenced = if may_restart && state.holds_lease(now) {
+    if needs_running_nodes && state.holds_lease(now) {
         Some(Inhibitor::Unconfirmed(
             fence.unwrap_or(Fence::TakeOverNeeded),
         ))
     } else {
         fence.map(Inhibitor::Fenced)
-    };
-    // The grace period also follows a partition or a suspend, after which a spare has not had the time to report.
-    let returns_until = fleet
-        .last_stop()
-        .map(|at| at + RETURN_GRACE)
-        .max(fleet.hands_off_until());
-    let returns_until = returns_until.filter(|_| state.rules.spare_nodes > 0);
-    let awaits_block = state.membership.chain().is_some_and(|chain| {
-        let head = state.head(now);
-        head == chain.document.origin().height() || chain.awaits_first_block(head)
-    });
-    let inhibitors = [
-        fenced,
-        refusals::of_new_nodes(state)
-            .cloned()
-            .map(|fault| Inhibitor::CannotHeal { fault }),
-        fleet
-            .spawn_not_before()
-            .map(|until| Inhibitor::SpawnPause { until }),
-        fleet
-            .hands_off_until()
-            .map(|until| Inhibitor::GracePeriod { until }),
-        returns_until.map(|until| Inhibitor::SpareMayReturn { until }),
-        fences::no_contact(state).filter(|_| fleet.runs_nodes()),
-        awaits_block.then_some(Inhibitor::FirstBlock),
-    ];
-    inhibitors.into_iter().flatten().collect()
+    }
+}
+
+/// Returns until when a node that is down may still return as a spare, if spares are kept.
+fn spare_may_return_until(state: &KernelState) -> Option<Now> {
+    if state.rules.spare_nodes == 0 {
+        return None;
+    }
+
+    // The fleet's grace period counts too. It also follows a partition or a suspended machine,
+    // after which a spare has not had time to report.
+    let after_last_stop = state.fleet.last_stop().map(|at| at + SPARE_RETURN_GRACE);
+    after_last_stop.max(state.fleet.hands_off_until())
 }

@@ -1,4 +1,5 @@
-//! Instances of the runtime, and which of them are of no use.
+//! Describes the instances of managed nodes for the planner, and finds those that are of no further
+//! use and should be removed.
 
 use std::time::Duration;
 
@@ -21,9 +22,11 @@ use crate::{
     types::{instance::InstanceOrigin, reason::Removal},
 };
 
-/// A new instance that cannot run is recreated after this time, since it may have outdated settings.
+/// An instance without a seat that cannot run is removed after this time. Its settings may be
+/// outdated, so that a new instance would run.
 const BLOCKED_TIMEOUT: Duration = Duration::from_secs(300);
 
+/// Returns the instance of a managed node as the planner sees it.
 pub(crate) fn place(
     state: &KernelState,
     managed: &Managed,
@@ -31,9 +34,17 @@ pub(crate) fn place(
     now: Now,
 ) -> ObservedInstance {
     let label = &managed.record.label;
-    let node = state.nodes.node_run_by(label);
-    let member = state.is_member(label);
     let origin = managed.record.origin;
+    let node = state.nodes.node_run_by(label);
+    let is_member = state.is_member(label);
+
+    let may_be_removed = !is_member && origin == InstanceOrigin::Registry;
+    let removal = if may_be_removed {
+        find_removal_reason(state, managed, node, verdicts, now)
+    } else {
+        None
+    };
+
     ObservedInstance {
         label: label.clone(),
         number: managed.record.number,
@@ -43,121 +54,169 @@ pub(crate) fn place(
         origin,
         running: managed.is_running(),
         leads: node.is_some_and(|node| state.conduct.leader() == Some(&node.record.label)),
-        member,
+        member: is_member,
         absent: managed.starter() == Starter::Creator,
         has_data: managed.has_data,
-        useless: match !member && origin == InstanceOrigin::Registry {
-            true => uselessness(state, managed, node, verdicts, now),
-            false => None,
-        },
+        useless: removal,
         loops: managed.backoff.loops_until().is_some(),
         not_before: managed.backoff.next(),
     }
 }
 
-/// Returns why an instance that does not vote is useless, if it is: it must not vote, it runs and sends no
-/// reports, or it is a spare that has stalled.
-fn uselessness(
+/// Returns why an instance without a seat is of no further use, if that is so. `node` is the node
+/// that the instance runs, if it has registered.
+fn find_removal_reason(
     state: &KernelState,
     managed: &Managed,
     node: Option<&Node>,
     verdicts: &Verdicts,
     now: Now,
 ) -> Option<Removal> {
-    // A stall of shared storage must not cost the spares. They are restarted first.
-    if node
-        .is_some_and(|node| node.is_hung() && !state.membership.has_named(&node.record.public_key))
-    {
-        return None;
-    }
-    let beat = node.and_then(|node| node.live.beat.as_ref());
-    if beat.is_some_and(|(_, beat)| beat.unfit.is_some() || beat.data_lost) {
-        let conflict = node.is_some_and(|node| has_conflict(state, &node.record.label));
-        return Some(match conflict {
-            true => Removal::Conflict,
-            false => Removal::Unfit,
-        });
-    }
     if let Some(node) = node {
-        if state
-            .conduct
-            .equivocations()
-            .contains_key(&node.record.public_key)
-        {
-            return Some(Removal::Equivocated);
+        // A hung node that was never a validator is restarted rather than removed. Otherwise a
+        // stall of shared storage would remove all spares.
+        if node.is_hung() && !state.membership.has_named(&node.record.public_key) {
+            return None;
         }
-        if state.conduct.is_muted(&node.record) {
-            return Some(Removal::VotesLost);
-        }
-        if state.feature_requests.stalled.contains(&node.record.label) {
-            return Some(Removal::Stalled);
+        if let Some(removal) = find_disqualification(state, node) {
+            return Some(removal);
         }
     }
-    let label = &managed.record.label;
-    // After a restore, a validator that was replaced long ago may be on record again, without its key or its data.
+
+    if is_broken_former_validator(state, managed) {
+        return Some(Removal::Unfit);
+    }
+
+    let is_removable_as_silent = is_running_silently(state, managed, node, verdicts, now)
+        && !has_validator_without_instance(state);
+    is_removable_as_silent.then_some(Removal::Silent)
+}
+
+/// Returns why a registered node cannot serve as a validator or spare, if there is a reason.
+fn find_disqualification(state: &KernelState, node: &Node) -> Option<Removal> {
+    let record = &node.record;
+    let reports_unfit = node
+        .live
+        .beat
+        .as_ref()
+        .is_some_and(|(_, beat)| beat.unfit.is_some() || beat.data_lost);
+
+    if reports_unfit {
+        if has_conflict(state, &record.label) {
+            Some(Removal::Conflict)
+        } else {
+            Some(Removal::Unfit)
+        }
+    } else if state
+        .conduct
+        .equivocations()
+        .contains_key(&record.public_key)
+    {
+        Some(Removal::Equivocated)
+    } else if state.conduct.is_muted(record) {
+        Some(Removal::VotesLost)
+    } else if state.feature_requests.stalled.contains(&record.label) {
+        Some(Removal::Stalled)
+    } else {
+        None
+    }
+}
+
+/// Returns whether an instance has the label of a former validator, is down, and cannot be started.
+///
+/// A restore can bring back the record of a validator that was replaced long ago, without its key
+/// or its data.
+fn is_broken_former_validator(state: &KernelState, managed: &Managed) -> bool {
     let is_broken = !managed.has_data || managed.backoff.crashes() as usize >= LOOP_CRASHES;
-    if is_broken
-        && managed.is_wanted()
-        && !managed.is_running()
+    let is_down = managed.is_wanted() && !managed.is_running();
+
+    is_broken
+        && is_down
         && state
             .membership
             .chain()
-            .is_some_and(|chain| chain.has_labelled(label))
-    {
-        return Some(Removal::Unfit);
-    }
-    let verdict = node.and_then(|node| verdicts.get(&node.record.label));
-    let verdict = verdict.or_else(|| verdicts.get(label));
-    // In its turn of an upgrade, a node may convert its data before it reports.
-    let is_gone = state.membership.chain().is_some()
-        && state
-            .feature_requests
-            .excused_until(label)
-            .is_none_or(|until| until <= now && managed.record.awaits_stop())
-        && managed.is_running()
-        && managed
-            .blocked_since()
-            .is_none_or(|since| now >= since + BLOCKED_TIMEOUT)
-        && verdict.is_some_and(|verdict| verdict.state == NodeState::Failed);
-    (is_gone && !has_unplaced_validator(state)).then_some(Removal::Silent)
+            .is_some_and(|chain| chain.has_labelled(&managed.record.label))
 }
 
-/// Whether a validator reports that no known instance runs. An instance whose data was wiped runs a node
-/// of another label; an older copy of the store does not know that, and an instance that seems silent may
-/// be this validator.
-fn has_unplaced_validator(state: &KernelState) -> bool {
+/// Returns whether an instance runs although its node counts as failed, with nothing to excuse it.
+fn is_running_silently(
+    state: &KernelState,
+    managed: &Managed,
+    node: Option<&Node>,
+    verdicts: &Verdicts,
+    now: Now,
+) -> bool {
+    if state.membership.chain().is_none() || !managed.is_running() {
+        return false;
+    }
+    let label = &managed.record.label;
+
+    // A node that was restarted for an upgrade may convert its data before it reports. Its excuse
+    // ends only if the time is up and the stop that was ordered for the upgrade is still on record.
+    if let Some(excused_until) = state.feature_requests.excused_until(label)
+        && (now < excused_until || !managed.record.awaits_stop())
+    {
+        return false;
+    }
+
+    // The runtime may yet manage to run a blocked instance.
+    if let Some(blocked_since) = managed.blocked_since()
+        && now < blocked_since + BLOCKED_TIMEOUT
+    {
+        return false;
+    }
+
+    // Until a node has registered, its verdict is listed under the label of its instance.
+    node.and_then(|node| verdicts.get(&node.record.label))
+        .or_else(|| verdicts.get(label))
+        .is_some_and(|verdict| verdict.state == NodeState::Failed)
+}
+
+/// Returns whether a validator sends heartbeats although no known instance runs it.
+///
+/// An instance whose data was wiped runs a node with another label, and an older copy of the store
+/// does not know that. So an instance that seems silent may in fact run this validator.
+fn has_validator_without_instance(state: &KernelState) -> bool {
     state.nodes.all().values().any(|node| {
-        let votes = state.membership.has_or_gets_seat(&node.record.public_key);
-        votes && node.live.beat.is_some() && state.fleet.managed_of(&node.record).is_none()
+        state.membership.has_or_gets_seat(&node.record.public_key)
+            && node.live.beat.is_some()
+            && state.fleet.managed_of(&node.record).is_none()
     })
 }
 
-/// Returns the nodes that left the set by the operator's decision and still run.
+/// Returns the nodes that an operator has drained or removed, that have no seat, and still run.
 pub(crate) fn dismissed(state: &KernelState, verdicts: &Verdicts) -> Vec<NodeId> {
-    let mut dismissed = Vec::new();
+    if state.membership.chain().is_none() {
+        return Vec::new();
+    }
+
+    let mut labels = Vec::new();
     for (label, node) in state.nodes.all() {
-        let runs = match state.fleet.managed_of(&node.record) {
+        let has_left = node.record.leaving.is_some()
+            && !state.membership.has_or_gets_seat(&node.record.public_key);
+
+        // For a node that was started by hand, only its liveness shows whether it still runs.
+        let is_running = match state.fleet.managed_of(&node.record) {
             Some(managed) => managed.is_running() && managed.record.stopped.is_none(),
             None => verdicts.get(label).is_some_and(|verdict| {
                 !matches!(verdict.state, NodeState::Failed | NodeState::Stopped)
             }),
         };
-        let out = state.membership.chain().is_some()
-            && !state.membership.has_or_gets_seat(&node.record.public_key);
-        if node.record.leaving.is_some() && out && runs {
-            dismissed.push(label.clone());
+
+        if has_left && is_running {
+            labels.push(label.clone());
         }
     }
-    dismissed
+    labels
 }
 
-/// Whether a node says that its chain contradicts a record of the authority.
+/// Returns whether a node reports that its chain contradicts an epoch record.
 pub(crate) fn has_conflict(state: &KernelState, label: &NodeId) -> bool {
-    let beat = state
+    state
         .nodes
         .all()
         .get(label)
-        .and_then(|node| node.live.beat.as_ref());
-    let unfit = beat.and_then(|(_, beat)| beat.unfit.as_ref());
-    unfit.is_some_and(|why| why.code == UNFIT_CONFLICT)
+        .and_then(|node| node.live.beat.as_ref())
+        .and_then(|(_, beat)| beat.unfit.as_ref())
+        .is_some_and(|unfit| unfit.code == UNFIT_CONFLICT)
 }

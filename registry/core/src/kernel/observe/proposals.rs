@@ -1,4 +1,8 @@
-//! The progress of a proposal: which nodes lack it, and the record that it needs next.
+//! Follows the progress of a proposal: which nodes lack it, and which record must be signed next.
+//!
+//! A proposal is *displaced* if another record takes force instead of it, and *superseded* if a
+//! later proposal replaces it. A *follow-up* is the record that restores the operator's intent
+//! after the newest proposal was displaced or has expired.
 
 use axolotl_common::{
     ForkChange, Height, NodeId, ParamsChange, membership::RecordKind, proposal::ProposedChange,
@@ -17,98 +21,125 @@ use crate::{
     types::{plan::SeatChange, refusal::CallRefusal},
 };
 
-/// Returns the trusted nodes at the head of the chain, which get every change within moments.
+/// Returns the trusted nodes at the head of the chain, each with its last heartbeat. These nodes
+/// should receive every change within moments.
 pub(crate) fn followers(
     state: &KernelState,
     now: Now,
 ) -> impl Iterator<Item = (&Node, &Heartbeat)> {
     state.nodes.all().values().filter_map(move |node| {
-        let (at, beat) = node.live.beat.as_ref()?;
-        let follows = state.rules.is_news(*at, now)
+        let (received_at, beat) = node.live.beat.as_ref()?;
+        let is_at_head = state.rules.is_news(*received_at, now)
             && node.live.caught_up_since.is_some()
             && beat.unfit.is_none()
             && beat.peers > 0;
-        (follows && state.is_trusted(&node.record) && node.record.leaving.is_none())
-            .then_some((node, beat))
+
+        let is_relevant =
+            is_at_head && state.is_trusted(&node.record) && node.record.leaving.is_none();
+        is_relevant.then_some((node, beat))
     })
 }
 
-/// Returns those of them that lack the epoch in force or the open proposal, or hold a withdrawn one.
+/// Returns the nodes at the head that lack the epoch in force or the open proposal. That includes a
+/// node which still holds a withdrawn proposal instead of its withdrawal.
 pub(crate) fn lagging(state: &KernelState, now: Now) -> Vec<NodeId> {
     let Some(chain) = state.membership.chain() else {
         return Vec::new();
     };
-    let open = chain
+    let open_proposal_hash = chain
         .open_proposal()
-        .map(|open| open.signed.record.hash(&chain.document.chain()));
-    let behind = followers(state, now).filter(|(_, beat)| {
-        beat.epoch < chain.validators.epoch()
-            || (open.is_some() && beat.proposal.as_ref().map(|held| held.record) != open)
-    });
-    behind.map(|(node, _)| node.record.label.clone()).collect()
+        .map(|proposal| proposal.signed.record.hash(&chain.document.chain()));
+
+    let is_lagging = |beat: &Heartbeat| {
+        let reported_hash = beat.proposal.as_ref().map(|proposal| proposal.record);
+        let lacks_proposal = open_proposal_hash.is_some() && reported_hash != open_proposal_hash;
+        beat.epoch < chain.validators.epoch() || lacks_proposal
+    };
+    followers(state, now)
+        .filter(|(_, beat)| is_lagging(beat))
+        .map(|(node, _)| node.record.label.clone())
+        .collect()
 }
 
-/// Whether a proposal was superseded, and a block could still carry it.
+/// Returns whether a proposal was superseded, but has not expired, so that a block could still
+/// carry it.
 pub(crate) fn is_withdrawing(proposal: &TrackedProposal<'_>, head: Height) -> bool {
     proposal.fate == ProposalOutcome::Superseded
         && *proposal.motion != ProposedChange::WITHDRAWAL
         && proposal.signed.record.expiry_height > Some(head)
 }
 
-/// Returns the change that is to be signed because the newest proposal came to nothing, or why that is not possible now.
+/// Returns the change that must be signed because the newest proposal was displaced or has expired,
+/// or why that change is not possible now. Returns `None` if nothing has to be signed.
 pub(crate) fn follow_up(
     state: &KernelState,
     observed: &Observed,
     now: Now,
 ) -> Option<Result<SeatChange, CallRefusal>> {
-    let chain = state
-        .membership
-        .chain()
-        .filter(|chain| chain.pending.is_none())?;
+    let chain = state.membership.chain()?;
+    if chain.pending.is_some() {
+        return None;
+    }
     let newest = chain.proposals().next()?;
-    let params = |change| SeatChange::Params { change };
+
     let change = match (newest.fate, newest.motion) {
-        // Those that it superseded must not return.
-        (ProposalOutcome::Expired, _)
-            if chain
+        // An earlier proposal that the expired one superseded could now still get into a block.
+        // A withdrawal prevents that.
+        (ProposalOutcome::Expired, _) => {
+            let head = state.head(now);
+            let may_earlier_return = chain
                 .proposals()
-                .any(|earlier| is_withdrawing(&earlier, state.head(now))) =>
-        {
-            params(ParamsChange::Withdraw)
+                .any(|earlier| is_withdrawing(&earlier, head));
+            if !may_earlier_return {
+                return None;
+            }
+            SeatChange::Params {
+                change: ParamsChange::Withdraw,
+            }
         }
+
+        // A displaced proposal is not repeated once the chain has reached its expiry height.
         (ProposalOutcome::Displaced(_), _)
             if newest.signed.record.expiry_height <= Some(state.head(now)) =>
         {
             return None;
         }
-        // The withdrawal came too late.
+
+        // The withdrawal came too late, and a block carried another record. If that record has
+        // scheduled parameters or a fork, cancel them.
         (ProposalOutcome::Displaced(carried), ProposedChange::Params(ParamsChange::Withdraw)) => {
             match carried.kind {
-                RecordKind::Params(ParamsChange::Set(_)) => {
-                    params(state.params(chain).cancellation())
-                }
+                RecordKind::Params(ParamsChange::Set(_)) => SeatChange::Params {
+                    change: state.params(chain).cancellation(),
+                },
                 RecordKind::Fork(ForkChange::Activate(_)) => SeatChange::Fork {
                     change: ForkChange::Cancel,
                 },
                 _ => return None,
             }
         }
-        (ProposalOutcome::Displaced(_), ProposedChange::Params(change)) => params(change.clone()),
+
+        // Any other displaced proposal is repeated.
+        (ProposalOutcome::Displaced(_), ProposedChange::Params(change)) => SeatChange::Params {
+            change: change.clone(),
+        },
         (ProposalOutcome::Displaced(_), &ProposedChange::Fork(change)) => {
             SeatChange::Fork { change }
         }
         (ProposalOutcome::Displaced(_), ProposedChange::Owners { .. }) => {
-            let again = Roster {
+            // The roster is built here only to check that the proposal is still possible.
+            let builder = Roster {
                 state,
                 chain,
                 observed,
-            }
-            .again(&newest);
-            return Some(again.map(|_| SeatChange::Reissued {
+            };
+            return Some(builder.again(&newest).map(|_| SeatChange::Reissued {
                 voided: newest.epoch(),
             }));
         }
+
         _ => return None,
     };
+
     Some(rule_changes::check(state, &change, now).map(|()| change))
 }

@@ -1,38 +1,47 @@
-//! What follows when the runtime cannot start nodes: a missing program or image, a quota, a full disk.
+//! Interprets *refusals*: starts that the runtime cannot perform, for example because of a missing
+//! program or image, a quota or a full disk.
 //!
-//! A refusal may concern one node only, such as its own disk or machine, so that node is still replaced. Nothing is added while
-//! the runtime's own check fails, or while it refuses a node that never ran.
+//! A refusal may concern only one node, such as its own disk or machine, so that node is still
+//! replaced. But no node is added while the runtime's own check fails, or while the runtime refuses
+//! a node that has never run.
 
-use axolotl_common::registry_api::Notice;
+use axolotl_common::{NodeId, registry_api::Notice};
 
 use crate::{kernel::state::KernelState, mutant};
 
-/// Returns why one more node would not start either.
+/// Returns a refusal which shows that one more node would not start either.
 pub(crate) fn of_new_nodes(state: &KernelState) -> Option<&Notice> {
-    let managed = state.fleet.managed().iter();
-    let mut new = managed.filter(|(label, managed)| {
-        !managed.record.observer
-            && state.nodes.node_run_by(label).is_none()
-            && !state.is_member(label)
-    });
-    let fault = state
-        .fleet
-        .preflight_fault()
-        .or_else(|| new.find_map(|(_, managed)| managed.refusal()));
-    fault.filter(|_| !mutant!(RefusalIgnored))
-}
+    if mutant!(RefusalIgnored) {
+        return None;
+    }
+    if let Some(fault) = state.fleet.preflight_fault() {
+        return Some(fault);
+    }
 
-/// Returns the refusal that an operator should see. A machine under maintenance is expected to refuse.
-pub(crate) fn shown(state: &KernelState) -> Option<&Notice> {
-    let mut managed = state.fleet.managed().values().filter(|managed| {
-        managed.refusal().is_some()
-            && state
-                .nodes
-                .node_run_by(&managed.record.label)
-                .is_none_or(|node| !state.is_cordoned(&node.record.label))
-    });
+    let is_new =
+        |label: &NodeId| state.nodes.node_run_by(label).is_none() && !state.is_member(label);
     state
         .fleet
-        .preflight_fault()
-        .or_else(|| managed.find_map(|managed| managed.refusal()))
+        .managed()
+        .iter()
+        .filter(|(label, managed)| !managed.record.observer && is_new(label))
+        .find_map(|(_, managed)| managed.refusal())
+}
+
+/// Returns the refusal that an operator should see, if there is one.
+pub(crate) fn shown(state: &KernelState) -> Option<&Notice> {
+    if let Some(fault) = state.fleet.preflight_fault() {
+        return Some(fault);
+    }
+
+    state.fleet.managed().values().find_map(|managed| {
+        let fault = managed.refusal()?;
+
+        // A machine under maintenance is expected to refuse starts.
+        let is_cordoned = state
+            .nodes
+            .node_run_by(&managed.record.label)
+            .is_some_and(|node| state.is_cordoned(&node.record.label));
+        (!is_cordoned).then_some(fault)
+    })
 }

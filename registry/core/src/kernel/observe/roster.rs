@@ -1,4 +1,7 @@
-//! The validators and seats that a change of the owners leads to.
+//! Works out the validators and seats that follow from a change of the owners.
+//!
+//! A *share* is an owner's name, key and number of seats. A *roster* is the list of members of the
+//! next epoch, together with the ownership of their seats.
 
 use axolotl_common::{
     FaultModel, Member, PublicKey,
@@ -20,27 +23,30 @@ use crate::{
     types::{owner_refusal::OwnerRefusal, refusal::CallRefusal},
 };
 
-/// Returns the shares and the fault model that a change asks for.
+/// Returns the shares and the fault model that result from applying `change` to `ownership`.
 pub(crate) fn wanted(
     ownership: &Ownership,
     change: &OwnerChange,
 ) -> Result<(Vec<Share>, Option<FaultModel>), OwnerRefusal> {
-    let (mut shares, mut fault_model) = (ownership.shares(), ownership.fault_model());
+    let mut shares = ownership.shares();
+    let mut fault_model = ownership.fault_model();
+
     match change {
         OwnerChange::Init { .. } => return Err(OwnerRefusal::Owned),
         OwnerChange::Withdraw => {}
-        OwnerChange::Add { name, .. } if ownership.owner(name).is_some() => {
-            return Err(OwnerFault::Shared {
-                owner: name.clone(),
+        OwnerChange::Add { name, key, seats } => {
+            if ownership.owner(name).is_some() {
+                let owner = name.clone();
+                return Err(OwnerFault::Shared { owner }.into());
             }
-            .into());
+            shares.push(Share {
+                name: name.clone(),
+                key: *key,
+                seats: usize::from(*seats),
+            });
         }
-        OwnerChange::Add { name, key, seats } => shares.push(Share {
-            name: name.clone(),
-            key: *key,
-            seats: usize::from(*seats),
-        }),
         OwnerChange::Remove { name } => {
+            // The lookup refuses an unknown owner.
             share_of(&mut shares, name)?;
             shares.retain(|share| share.name != *name);
         }
@@ -50,60 +56,64 @@ pub(crate) fn wanted(
         }
         OwnerChange::Move { from, to } => {
             let giver = share_of(&mut shares, from)?;
-            giver.seats = giver
-                .seats
-                .checked_sub(1)
-                .ok_or_else(|| OwnerRefusal::NoSeat {
-                    owner: from.clone(),
-                })?;
+            if giver.seats == 0 {
+                let owner = from.clone();
+                return Err(OwnerRefusal::NoSeat { owner });
+            }
+            giver.seats -= 1;
             share_of(&mut shares, to)?.seats += 1;
         }
         OwnerChange::SetFaultModel { model } => fault_model = Some(*model),
     }
+
     shares.sort();
     Ok((shares, fault_model))
 }
 
 fn share_of<'a>(shares: &'a mut [Share], name: &OwnerName) -> Result<&'a mut Share, OwnerRefusal> {
-    let found = shares.iter_mut().find(|share| share.name == *name);
-    found.ok_or_else(|| OwnerRefusal::NoSuchOwner {
-        owner: name.clone(),
-    })
+    shares
+        .iter_mut()
+        .find(|share| share.name == *name)
+        .ok_or_else(|| OwnerRefusal::NoSuchOwner {
+            owner: name.clone(),
+        })
 }
 
 /// A seat of the next epoch.
 struct NextSeat {
     seat: OwnedSeat,
-    /// `None` in a new seat.
+    /// The member that keeps the seat; `None` for a new seat.
     member: Option<Member>,
     votes: bool,
 }
 
-/// Adds or removes seats of an owner. Those that do not vote go first.
-fn resize(
-    seats: &mut Vec<NextSeat>,
-    Share {
-        name,
-        seats: wanted,
-        ..
-    }: &Share,
-) {
-    let have = seats.iter().filter(|next| next.seat.owner == *name).count();
-    seats.extend((have..*wanted).map(|_| NextSeat {
-        seat: OwnedSeat {
-            owner: name.clone(),
-            tenure: Tenure::Vacant,
-        },
-        member: None,
-        votes: false,
-    }));
-    for _ in *wanted..have {
-        let own = seats
+/// Adds or removes seats of one owner until they match its share.
+fn resize_to_share(seats: &mut Vec<NextSeat>, share: &Share) {
+    let current_count = seats
+        .iter()
+        .filter(|next| next.seat.owner == share.name)
+        .count();
+
+    for _ in current_count..share.seats {
+        seats.push(NextSeat {
+            seat: OwnedSeat {
+                owner: share.name.clone(),
+                tenure: Tenure::Vacant,
+            },
+            member: None,
+            votes: false,
+        });
+    }
+
+    // Remove the seats whose validator does not vote first, and among equals the last in the list.
+    for _ in share.seats..current_count {
+        let seat_to_remove = seats
             .iter()
             .enumerate()
-            .filter(|(_, next)| next.seat.owner == *name);
-        if let Some((position, _)) = own.max_by_key(|(_, next)| !next.votes) {
-            seats.remove(position);
+            .filter(|(_, next)| next.seat.owner == share.name)
+            .max_by_key(|(_, next)| !next.votes);
+        if let Some((index, _)) = seat_to_remove {
+            seats.remove(index);
         }
     }
 }
@@ -116,7 +126,8 @@ pub(crate) struct Roster<'a> {
 }
 
 impl Roster<'_> {
-    /// Returns the first ownership of a running chain: with a charter, if all validators support that.
+    /// Returns the roster that gives a running chain its first owners. It has a charter if the
+    /// releases of all validators support one.
     pub(crate) fn first(
         &self,
         founders: &[Founder],
@@ -125,18 +136,17 @@ impl Roster<'_> {
         if !nodes.is_empty() {
             return Err(OwnerRefusal::Unsupported { nodes });
         }
+
         let members = self.chain.validators.members();
-        let charter = self.check_releases().ok().map(|()| Charter::default());
-        Ok((
-            members.to_vec(),
-            Ownership {
-                charter,
-                ..Founder::ownership(founders, members)?
-            },
-        ))
+        let supports_charter = self.check_charter_support().is_ok();
+        let ownership = Ownership {
+            charter: supports_charter.then(Charter::default),
+            ..Founder::ownership(founders, members)?
+        };
+        Ok((members.to_vec(), ownership))
     }
 
-    /// Repeats a proposal that another record has voided.
+    /// Returns the roster that repeats a proposal which another record has voided.
     pub(crate) fn again(
         &self,
         voided: &TrackedProposal<'_>,
@@ -147,58 +157,48 @@ impl Roster<'_> {
             .ownership
             .as_deref()
             .ok_or(OwnerRefusal::NoOwners)?;
-        if let Some(ownership) = self.chain.validators.ownership() {
-            return self.changed(
-                ownership,
-                &proposed.shares(),
-                proposed.fault_model().or(ownership.fault_model()),
-            );
+
+        if let Some(current) = self.chain.validators.ownership() {
+            let fault_model = proposed.fault_model().or(current.fault_model());
+            return self.changed(current, &proposed.shares(), fault_model);
         }
-        // A replacement keeps the position of its seat.
+
+        // The voided proposal introduced the first owners. Its ownership can still fit the current
+        // members, because a replacement keeps the position of its seat in the list.
         let members = self.chain.validators.members();
         proposed.check(members).map_err(OwnerRefusal::from)?;
         Ok((members.to_vec(), proposed.clone()))
     }
 
-    /// Returns members and ownership with these shares.
+    /// Returns the roster in which the owners have `shares`, starting from the ownership `old`.
     pub(crate) fn changed(
         &self,
         old: &Ownership,
         shares: &[Share],
         fault_model: Option<FaultModel>,
     ) -> Result<(Vec<Member>, Ownership), CallRefusal> {
-        if old.charter.is_none() && fault_model.is_some() {
-            self.check_releases()?;
+        let introduces_charter = old.charter.is_none() && fault_model.is_some();
+        if introduces_charter {
+            self.check_charter_support()?;
         }
-        let held = old
-            .for_next_epoch()
-            .seats
-            .into_iter()
-            .zip(&self.observed.seats);
-        let mut seats: Vec<NextSeat> = held
-            .filter(|(seat, _)| shares.iter().any(|share| share.name == seat.owner))
-            .map(|(seat, held)| NextSeat {
-                seat,
-                member: Some(held.member.clone()),
-                votes: held.condition.votes(),
-            })
-            .collect();
-        for share in shares {
-            resize(&mut seats, share);
-        }
-        let (target, min, max) = (
-            seats.len(),
-            self.state.rules.min_nodes,
-            self.state.rules.max_nodes,
-        );
-        if target != old.seats.len() && !(min..=max).contains(&target) {
-            return Err(CallRefusal::Limits { target, min, max });
+
+        // The limits apply only if the number of seats changes.
+        let seats = self.seats_for_shares(old, shares);
+        let seat_count = seats.len();
+        let min = self.state.rules.min_nodes;
+        let max = self.state.rules.max_nodes;
+        if seat_count != old.seats.len() && !(min..=max).contains(&seat_count) {
+            return Err(CallRefusal::Limits {
+                target: seat_count,
+                min,
+                max,
+            });
         }
 
         let mut next = Ownership {
             owners: shares
                 .iter()
-                .map(|share| self.owner(old, share))
+                .map(|share| self.owner_for_share(old, share))
                 .collect::<Result<_, _>>()?,
             seats: Vec::new(),
             charter: fault_model.map(|fault_model| Charter {
@@ -208,19 +208,46 @@ impl Roster<'_> {
         };
         next.check_quorum(self.observed.quorum)
             .map_err(OwnerRefusal::from)?;
-        let (members, voting) = self.fill(seats, &mut next);
+
+        let (members, voting) = self.fill_seats(seats, &mut next);
         self.bar_leavers(old, &members, &mut next);
-        let quorum = self.observed.quorum.quorum(target);
+
         if ProposedChange::from(&next) == ProposedChange::from(old) {
-            Err(OwnerRefusal::Unchanged.into())
-        } else if voting < quorum {
-            Err(OwnerRefusal::Quorum { voting, quorum }.into())
-        } else {
-            Ok((members, next))
+            return Err(OwnerRefusal::Unchanged.into());
         }
+
+        // New seats may be vacant, so the new set could lack a quorum from its first block.
+        let quorum = self.observed.quorum.quorum(seat_count);
+        if voting < quorum {
+            return Err(OwnerRefusal::Quorum { voting, quorum }.into());
+        }
+        Ok((members, next))
     }
 
-    fn check_releases(&self) -> Result<(), OwnerRefusal> {
+    /// Returns the current seats of the owners who stay, with seats added or removed to match
+    /// `shares`.
+    fn seats_for_shares(&self, old: &Ownership, shares: &[Share]) -> Vec<NextSeat> {
+        let mut seats: Vec<NextSeat> = old
+            .for_next_epoch()
+            .seats
+            .into_iter()
+            .zip(&self.observed.seats)
+            .filter(|(seat, _)| shares.iter().any(|share| share.name == seat.owner))
+            .map(|(seat, observed_seat)| NextSeat {
+                seat,
+                member: Some(observed_seat.member.clone()),
+                votes: observed_seat.condition.votes(),
+            })
+            .collect();
+
+        for share in shares {
+            resize_to_share(&mut seats, share);
+        }
+        seats
+    }
+
+    /// Checks that the releases of all validators support charters.
+    fn check_charter_support(&self) -> Result<(), OwnerRefusal> {
         let nodes = lacking(self.state, self.chain, |versions| !versions.charter);
         if nodes.is_empty() {
             Ok(())
@@ -229,83 +256,104 @@ impl Roster<'_> {
         }
     }
 
-    /// Returns the owner of a share, with the revocations of its key.
-    fn owner(&self, old: &Ownership, share: &Share) -> Result<Owner, OwnerRefusal> {
-        if let Some(kept) = old.owner_with_key(&share.key) {
+    /// Returns the owner of a share. An owner key that is already in use keeps its revocations.
+    fn owner_for_share(&self, old: &Ownership, share: &Share) -> Result<Owner, OwnerRefusal> {
+        if let Some(existing) = old.owner_with_key(&share.key) {
             return Ok(Owner {
                 name: share.name.clone(),
-                ..kept.clone()
+                ..existing.clone()
             });
         }
-        let mut earlier = self
+
+        // A former owner key would return without its revocations, and its endorsements of the
+        // revoked nodes would become valid again.
+        let had_revocations = self
             .chain
             .records
             .values()
-            .filter_map(|signed| signed.record.ownership.as_ref()?.owner_with_key(&share.key));
-        if earlier.any(|owner| !owner.revoked.is_empty()) {
+            .filter_map(|signed| signed.record.ownership.as_ref()?.owner_with_key(&share.key))
+            .any(|former| !former.revoked.is_empty());
+        if had_revocations {
             return Err(OwnerRefusal::KeyReused);
         }
+
         Ok(Owner::new(share.name.clone(), share.key))
     }
 
-    /// Gives each new seat to a ready spare of its owner, or leaves it vacant. Returns the members, and how many would vote.
-    fn fill(&self, seats: Vec<NextSeat>, next: &mut Ownership) -> (Vec<Member>, usize) {
-        let (mut members, mut voting, endorsements) = (Vec::new(), 0, &self.state.endorsements);
-        for NextSeat {
-            mut seat,
-            member,
-            votes,
-        } in seats
-        {
-            let ready = self
-                .observed
-                .candidates
-                .iter()
-                .filter(|spare| spare.stage == CandidateStage::Ready);
-            let spare = ready
-                .filter_map(|spare| spare.member.as_ref())
-                .find(|spare| {
-                    let endorser = endorsements.endorser(next, spare);
-                    member.is_none()
-                        && !members.contains(*spare)
-                        && endorser.is_some_and(|owner| owner.name == seat.owner)
-                });
-            if let Some(spare) = spare {
-                seat.tenure = endorsements.tenure(spare);
+    /// Appends `seats` to `next`, and gives each new seat to a ready spare of its owner or leaves
+    /// it vacant. Returns the members, and how many of them would vote.
+    fn fill_seats(&self, seats: Vec<NextSeat>, next: &mut Ownership) -> (Vec<Member>, usize) {
+        let mut members = Vec::new();
+        let mut voting_count = 0;
+
+        for mut next_seat in seats {
+            if next_seat.member.is_none()
+                && let Some(spare) = self.ready_spare(next, &next_seat.seat.owner, &members)
+            {
+                next_seat.seat.tenure = self.state.endorsements.tenure(spare);
+                next_seat.member = Some(spare.clone());
+                next_seat.votes = true;
             }
-            voting += usize::from(votes || spare.is_some());
-            let vacant = || placeholder(&self.chain.validators.record_hash(), members.len());
-            let member = member.or(spare.cloned()).unwrap_or_else(vacant);
+
+            // A vacant seat is held by a placeholder, which never votes.
+            let member = next_seat.member.unwrap_or_else(|| {
+                placeholder(&self.chain.validators.record_hash(), members.len())
+            });
             members.push(member);
-            next.seats.push(seat);
+            voting_count += usize::from(next_seat.votes);
+            next.seats.push(next_seat.seat);
         }
-        (members, voting)
+
+        (members, voting_count)
     }
 
-    /// Adds to the charter the nodes of owners who leave, and those that a dropped owner key has revoked.
+    /// Returns the first ready candidate that `owner` has endorsed, and that is not yet `seated`.
+    fn ready_spare(
+        &self,
+        ownership: &Ownership,
+        owner: &OwnerName,
+        seated: &[Member],
+    ) -> Option<&Member> {
+        self.observed
+            .candidates
+            .iter()
+            .filter(|candidate| candidate.stage == CandidateStage::Ready)
+            .filter_map(|candidate| candidate.member.as_ref())
+            .find(|spare| {
+                let endorser = self.state.endorsements.endorser(ownership, spare);
+                !seated.contains(*spare) && endorser.is_some_and(|endorser| endorser.name == *owner)
+            })
+    }
+
+    /// Bars in the charter of `next` the nodes of owners who leave, and the nodes whose revocation
+    /// would be lost with a dropped owner key. Never bars one of `members`.
     fn bar_leavers(&self, old: &Ownership, members: &[Member], next: &mut Ownership) {
-        let known = self
-            .state
-            .endorsements
-            .endorsed
-            .keys()
-            .chain(self.chain.tenures.seats.keys());
         let needs_bar = |key: &&PublicKey| {
-            let holder = access::last_owner(self.state, key);
-            let leaves =
-                holder.is_some_and(|name| old.owner(name).is_some() && next.owner(name).is_none());
-            leaves || (old.is_barred(key, holder) && !next.is_barred(key, holder))
+            let last_owner = access::last_owner(self.state, key);
+            let is_owner_leaving = last_owner
+                .is_some_and(|name| old.owner(name).is_some() && next.owner(name).is_none());
+            let would_lose_bar = old.is_barred(key, last_owner) && !next.is_barred(key, last_owner);
+            is_owner_leaving || would_lose_bar
         };
-        let keys: Vec<PublicKey> = known.filter(needs_bar).copied().collect();
+        let endorsed_keys = self.state.endorsements.endorsed.keys();
+        let once_seated_keys = self.chain.tenures.seats.keys();
+        let keys_to_bar: Vec<PublicKey> = endorsed_keys
+            .chain(once_seated_keys)
+            .filter(needs_bar)
+            .copied()
+            .collect();
+
         let Some(Charter { barred, .. }) = &mut next.charter else {
             return;
         };
-        for key in keys {
-            if !barred.contains(&key) && members.iter().all(|member| member.public_key != key) {
+        for key in keys_to_bar {
+            let is_member = members.iter().any(|member| member.public_key == key);
+            if !barred.contains(&key) && !is_member {
                 barred.push(key);
             }
         }
-        // The registry still refuses the oldest.
+
+        // If the list overflows, drop its oldest keys. The registry itself still refuses them.
         barred.drain(..barred.len().saturating_sub(MAX_BARRED));
     }
 }

@@ -12,15 +12,17 @@ use crate::{
     types::{plan::SeatChange, refusal::CallRefusal},
 };
 
-/// Fewest blocks from the head to a height that a record names. A record is in one of the next blocks; a busy chain has
-/// made some more by then.
-const NOTICE_BLOCKS: u64 = 10;
+/// Fewest blocks between the head and the height at which a change takes effect. The record must be
+/// in a block before that height, and a busy chain makes several blocks in the meantime.
+const MIN_NOTICE_BLOCKS: u64 = 10;
 
-/// Checks that the forks or parameters of the chain may be changed like this.
+/// Checks that a change of the chain's forks or parameters may be signed. Any other change passes
+/// once the genesis is formed.
 pub(crate) fn check(state: &KernelState, change: &SeatChange, now: Now) -> Result<(), CallRefusal> {
     let Some(chain) = state.membership.chain() else {
         return Err(CallRefusal::StillForming);
     };
+
     let head = state.head(now);
     match change {
         SeatChange::Fork { change } => check_forks(state, chain, *change, head),
@@ -40,13 +42,19 @@ fn check_forks(
         if !nodes.is_empty() {
             return Err(CallRefusal::ForkUnknown { fork, nodes });
         }
-        if let Some(earliest) = too_soon(height, head) {
+
+        let earliest = earliest_activation(head);
+        if height < earliest {
             return Err(CallRefusal::ForkTooSoon { height, earliest });
         }
     }
-    let of_genesis = Fork::of_genesis(&chain.document);
-    let changed = chain.forks.with_change(change, head.next(), of_genesis);
-    changed.map_err(|fault| CallRefusal::ForkRefused { fault })?;
+
+    // Apply the change to the schedule as a trial, and discard the result.
+    let genesis_fork = Fork::of_genesis(&chain.document);
+    chain
+        .forks
+        .with_change(change, head.next(), genesis_fork)
+        .map_err(|fault| CallRefusal::ForkRefused { fault })?;
     Ok(())
 }
 
@@ -57,49 +65,15 @@ fn check_params(
     now: Now,
 ) -> Result<(), CallRefusal> {
     let head = state.head(now);
-    // A withdrawal may be about a fork, on validators that know no parameter records.
-    let withdraws_fork = *change == ParamsChange::Withdraw
-        && state.params_version(chain) == 0
-        && chain.ownerships().next().is_none();
-    let is_old = |versions: &Versions| versions.params < change.version();
-    let mut nodes = lacking(state, chain, is_old);
-    if change
-        .request()
-        .is_some_and(|request| request.values.short_signatures)
-    {
-        // A spare of an earlier release could not take a seat afterwards, nor an observer follow.
-        let verdicts = state.verdicts(now);
-        let others = state.nodes.all().values().filter(|node| {
-            state.is_trusted(&node.record)
-                && !chain.validators.contains(&node.record.public_key)
-                && is_old(&node.record.versions)
-                && verdicts
-                    .get(&node.record.label)
-                    .is_some_and(|one| one.state == NodeState::Healthy)
-        });
-        nodes.extend(others.map(|node| node.record.label.clone()));
-    }
-    if !nodes.is_empty() && (withdraws_fork || change.request().is_some()) {
-        return Err(CallRefusal::ParamsUnknown { nodes });
-    }
+    check_releases_support(state, chain, change, now)?;
+
     if let Some(request) = change.request() {
-        if let Some(height) = request.height
-            && let Some(earliest) = too_soon(height, head)
-        {
-            return Err(CallRefusal::ParamsTooSoon { height, earliest });
+        if let Some(height) = request.height {
+            check_params_height(state, chain, height, head)?;
         }
-        // A record expires at its height. Validators without charters would then return to the one that it replaces.
-        let replaced = chain
-            .waiting_params()
-            .and_then(|(record, _)| record.expiry_height);
-        if let Some((height, earliest)) = request
-            .height
-            .zip(replaced)
-            .filter(|(height, earliest)| height < earliest)
-            && !lacking(state, chain, |versions| !versions.charter).is_empty()
-        {
-            return Err(CallRefusal::ParamsTooSoon { height, earliest });
-        }
+
+        // The operator alone must not replace the administrators. That needs the approval of owners
+        // or offline keys.
         if change.replaces_administrators(&state.params(chain).at(head.next()))
             && !chain.is_governed()
         {
@@ -108,29 +82,102 @@ fn check_params(
             });
         }
     }
-    let changed =
-        state
-            .params(chain)
-            .with_change(change, head.next(), &FixedParams::from(&chain.document));
-    changed.map_err(|fault| CallRefusal::ParamsRefused { fault })?;
+
+    // Apply the change to the schedule as a trial, and discard the result.
+    state
+        .params(chain)
+        .with_change(change, head.next(), &FixedParams::from(&chain.document))
+        .map_err(|fault| CallRefusal::ParamsRefused { fault })?;
     Ok(())
 }
 
-/// Returns the validators whose release is too old, or unknown.
+/// Checks that the nodes which must understand a parameter record run a release that does.
+fn check_releases_support(
+    state: &KernelState,
+    chain: &TrackedChain,
+    change: &ParamsChange,
+    now: Now,
+) -> Result<(), CallRefusal> {
+    let is_too_old = |versions: &Versions| versions.params < change.version();
+    let mut nodes = lacking(state, chain, is_too_old);
+
+    // Short signatures also concern nodes without a seat. After the change, a spare of an earlier
+    // release could not take a seat, and an observer could not follow the chain.
+    let enables_short_signatures = change
+        .request()
+        .is_some_and(|request| request.values.short_signatures);
+    if enables_short_signatures {
+        let verdicts = state.verdicts(now);
+        for node in state.nodes.all().values() {
+            let record = &node.record;
+            let is_healthy = verdicts
+                .get(&record.label)
+                .is_some_and(|verdict| verdict.state == NodeState::Healthy);
+            let is_trusted_non_validator =
+                state.is_trusted(record) && !chain.validators.contains(&record.public_key);
+            if is_trusted_non_validator && is_healthy && is_too_old(&record.versions) {
+                nodes.push(record.label.clone());
+            }
+        }
+    }
+
+    // New values always need support. A withdrawal needs this check only on a chain without
+    // parameter records and owners. There it withdraws a fork, yet it is itself a parameter record,
+    // which the validators may not know.
+    let withdraws_fork = *change == ParamsChange::Withdraw
+        && state.params_version(chain) == 0
+        && chain.ownerships().next().is_none();
+    let needs_support = withdraws_fork || change.request().is_some();
+    if needs_support && !nodes.is_empty() {
+        return Err(CallRefusal::ParamsUnknown { nodes });
+    }
+    Ok(())
+}
+
+/// Checks that new parameters do not take effect too soon.
+fn check_params_height(
+    state: &KernelState,
+    chain: &TrackedChain,
+    height: Height,
+    head: Height,
+) -> Result<(), CallRefusal> {
+    let earliest = earliest_activation(head);
+    if height < earliest {
+        return Err(CallRefusal::ParamsTooSoon { height, earliest });
+    }
+
+    // A record expires at the height that it names. If it expired before the waiting record that it
+    // replaces, validators whose release knows no charters would fall back to the replaced one.
+    let replaced_expiry = chain
+        .waiting_params()
+        .and_then(|(record, _)| record.expiry_height);
+    if let Some(earliest) = replaced_expiry
+        && height < earliest
+        && !lacking(state, chain, |versions| !versions.charter).is_empty()
+    {
+        return Err(CallRefusal::ParamsTooSoon { height, earliest });
+    }
+    Ok(())
+}
+
+/// Returns the validators whose release is too old, or unknown because they have not registered.
 pub(crate) fn lacking(
     state: &KernelState,
     chain: &TrackedChain,
-    is_old: impl Fn(&Versions) -> bool,
+    is_too_old: impl Fn(&Versions) -> bool,
 ) -> Vec<NodeId> {
-    let members = chain.validators.occupants();
-    let lack = members.filter(|member| {
-        let node = state.nodes.by_key(&member.public_key);
-        node.is_none_or(|node| is_old(&node.record.versions))
-    });
-    lack.map(|member| member.node_id.clone()).collect()
+    chain
+        .validators
+        .occupants()
+        .filter(|member| {
+            let node = state.nodes.by_key(&member.public_key);
+            node.is_none_or(|node| is_too_old(&node.record.versions))
+        })
+        .map(|member| member.node_id.clone())
+        .collect()
 }
 
-/// Returns the earliest height that a record can name, if this one is below it.
-fn too_soon(height: Height, head: Height) -> Option<Height> {
-    Some(Height(head.0 + NOTICE_BLOCKS)).filter(|earliest| height < *earliest)
+/// Returns the earliest height at which a change that is signed now may take effect.
+fn earliest_activation(head: Height) -> Height {
+    Height(head.0 + MIN_NOTICE_BLOCKS)
 }

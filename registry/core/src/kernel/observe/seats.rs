@@ -1,21 +1,25 @@
-//! Condition of a validator; the first row that matches counts:
+//! Decides the condition of each validator, and with it whether the validator keeps its seat.
+//!
+//! The first row that matches applies:
 //!
 //! | what is known | condition |
 //! |---|---|
-//! | another key took its label's place, or it says that it is unfit | failed |
+//! | the seat is vacant | failed |
+//! | the seat's owner has revoked the node | failed, even while it votes |
+//! | another key has superseded the node, or the node reports that it is unfit | failed |
 //! | it signed two conflicting messages, or its data directory vanished | failed, even while it votes |
-//! | the seat is vacant, or its owner has revoked the node | failed, even while it votes |
-//! | the operator wants it out | leaving |
+//! | the operator has asked for its removal | leaving |
+//! | it does not vote during its planned restart | waited for |
 //! | it crashed three times within a minute | failed, even while it votes |
-//! | heard in time, its votes do not reach the others | waited for, failed in the end ([`crate::kernel::planner::lost_votes`]) |
-//! | heard in time, votes | live |
-//! | heard in time, does not vote yet | waited for |
-//! | its peers reach it, the registry does not | live |
-//! | stopped on purpose | failed |
-//! | crashed, and is being started again | waited for, failed after `unhealthy_after` |
+//! | it reports in time, but its votes do not reach the others | waited for, then failed ([`crate::kernel::planner::lost_votes`]) |
+//! | it reports in time, and votes | live |
+//! | it reports in time, and does not vote yet | waited for |
+//! | its peers reach it, although the registry does not | live |
+//! | it was stopped on purpose | failed |
 //! | the runtime refused three starts in a row | failed |
-//! | not heard of yet | waited for |
-//! | silent, or hung | failed |
+//! | it crashed, and is being started again | waited for, failed after `unhealthy_after` |
+//! | it has not reported yet | waited for |
+//! | it is silent, or hung | failed |
 
 use axolotl_common::{Member, registry_api::NodeState};
 
@@ -34,50 +38,57 @@ use crate::{
     types::reason::Reason,
 };
 
-/// Returns a member with its condition; `reached` is when a peer last reported that it reaches the
-/// member.
+/// Returns the seat of a member as the planner sees it. `reached_by_peer_at` is when a peer last
+/// reported that it reaches the member.
 pub(crate) fn seat(
     state: &KernelState,
     member: &Member,
     verdicts: &Verdicts,
-    reached: Option<Now>,
+    reached_by_peer_at: Option<Now>,
     now: Now,
 ) -> Seat {
     let node = state.nodes.by_key(&member.public_key);
     let managed = node.and_then(|node| state.fleet.managed_of(&node.record));
     let verdict = node.and_then(|node| verdicts.get(&node.record.label));
-    let heard = node.and_then(|node| node.live.heard);
-    let beat = node.and_then(|node| node.live.beat.as_ref());
-    let silence = state.conduct.silences().get(&member.public_key).cloned();
-    let chain = state.membership.chain();
-    let mut condition = condition(state, node, managed, verdict, now);
-    let failed = |why, votes| ValidatorCondition::Failed {
-        why,
-        since: Now::ZERO,
-        votes,
-    };
-    if chain.is_some_and(|chain| chain.validators.is_vacant(&member.public_key)) {
-        condition = failed(Reason::Vacant, false);
+
+    // A vacancy, a revocation or a member that never registers overrides the node's own condition.
+    let node_condition = condition_of_node(state, node, managed, verdict, now);
+    let is_vacant = state
+        .membership
+        .chain()
+        .is_some_and(|chain| chain.validators.is_vacant(&member.public_key));
+    let condition = if is_vacant {
+        undated_failure(Reason::Vacant, false)
     } else if owners::is_revoked(state, member) {
-        condition = failed(Reason::RevokedByOwner, condition.votes());
-    } else if node.is_none() && is_gone(state, member, reached, now) {
-        condition = failed(Reason::Unregistered, false);
-    }
+        undated_failure(Reason::RevokedByOwner, node_condition.votes())
+    } else if node.is_none() && has_failed_to_register(state, member, reached_by_peer_at, now) {
+        undated_failure(Reason::Unregistered, false)
+    } else {
+        node_condition
+    };
+
+    let last_seen = node.and_then(|node| node.live.heard);
+    let is_report_recent = last_seen
+        .max(reached_by_peer_at)
+        .is_some_and(|at| state.rules.is_news(at, now));
+
+    let silence = state.conduct.silences().get(&member.public_key).cloned();
+    let is_syncing = verdict.is_some_and(|verdict| verdict.state == NodeState::Syncing);
+    let reports_voting = node
+        .and_then(|node| node.live.beat.as_ref())
+        .is_some_and(|(_, beat)| beat.voting);
+
     Seat {
-        number: node.map_or_else(
-            || member.node_id.number().unwrap_or_default(),
-            |node| node.record.number,
-        ),
+        number: match node {
+            Some(node) => node.record.number,
+            None => member.node_id.number().unwrap_or_default(),
+        },
         zone: node.and_then(|node| state.failure_domain(&node.record)),
         condition,
         leads: node.is_some_and(|node| state.conduct.leader() == Some(&node.record.label)),
-        heard,
-        lately: heard
-            .max(reached)
-            .is_some_and(|at| state.rules.is_news(at, now)),
-        catches_up: silence.is_none()
-            && verdict.is_some_and(|verdict| verdict.state == NodeState::Syncing)
-            && beat.is_some_and(|(_, beat)| beat.voting),
+        heard: last_seen,
+        lately: is_report_recent,
+        catches_up: silence.is_none() && is_syncing && reports_voting,
         silence,
         running: managed.map(Managed::is_running),
         instance: managed.map(|managed| managed.record.label.clone()),
@@ -85,26 +96,37 @@ pub(crate) fn seat(
     }
 }
 
-/// Whether a member that an adopted or restored store has never heard from counts as failed. It may have died before the take-over.
-fn is_gone(state: &KernelState, member: &Member, reached: Option<Now>, now: Now) -> bool {
-    let facts = LivenessEvidence {
+/// Returns whether a member that has never registered with this store counts as failed. An adopted
+/// or restored store can have such a member, which may have died before the takeover.
+fn has_failed_to_register(
+    state: &KernelState,
+    member: &Member,
+    reached_by_peer_at: Option<Now>,
+    now: Now,
+) -> bool {
+    // A managed node with the member's label will be started, and will then register. That does not
+    // hold if an older store has given the label to another node.
+    let is_expected_to_register = state.fleet.managed().contains_key(&member.node_id)
+        && !state.nodes.all().contains_key(&member.node_id);
+    if is_expected_to_register {
+        return false;
+    }
+
+    let evidence = LivenessEvidence {
         superseded: None,
         runtime: RuntimeFact::Unmanaged,
         heard: None,
         beat: false,
         syncing: false,
         hung: false,
-        reached,
+        reached: reached_by_peer_at,
     };
     let timings = &state.rules.timings;
-    // One that the runtime has is started, and registers then. An older store may have given its label to another node, though.
-    let is_expected = state.fleet.managed().contains_key(&member.node_id)
-        && !state.nodes.all().contains_key(&member.node_id);
-    !is_expected
-        && judge(&facts, now, timings.unhealthy_after, timings.peer_word).state == NodeState::Failed
+    judge(&evidence, now, timings.unhealthy_after, timings.peer_word).state == NodeState::Failed
 }
 
-fn condition(
+/// Returns the condition that follows from what is known about a validator's node and instance.
+fn condition_of_node(
     state: &KernelState,
     node: Option<&Node>,
     managed: Option<&Managed>,
@@ -112,79 +134,112 @@ fn condition(
     now: Now,
 ) -> ValidatorCondition {
     let (Some(node), Some(verdict)) = (node, verdict) else {
-        let why = Reason::Unregistered;
-        return ValidatorCondition::Waiting { why, until: None };
+        return waiting(Reason::Unregistered, None);
     };
-    // Only a node that reports in time has no reason.
+    let key = &node.record.public_key;
+    let heartbeat = node.live.beat.as_ref().map(|(_, beat)| beat);
+
+    // The verdict lacks a reason only if the node reports in time.
     let why = verdict.reason.clone().unwrap_or(Reason::NotVotingYet);
-    let failed = |why, since: Now, votes: bool| ValidatorCondition::Failed { why, since, votes };
-    let beat = node.live.beat.as_ref().map(|(_, beat)| beat);
-    let heard = matches!(verdict.state, NodeState::Healthy | NodeState::Syncing);
-    let votes = match verdict.state {
-        NodeState::Healthy => beat.is_some_and(|beat| beat.voting),
+
+    // An unreachable node is cut off from the registry only. Its peers reach it, so it votes.
+    let seems_to_vote = match verdict.state {
+        NodeState::Healthy => heartbeat.is_some_and(|beat| beat.voting),
         NodeState::Unreachable => true,
         _ => false,
     };
-    let silent = state
-        .conduct
-        .silences()
-        .contains_key(&node.record.public_key);
-    let votes = votes && !silent;
+    let are_votes_lost = state.conduct.silences().contains_key(key);
+    let is_voting = seems_to_vote && !are_votes_lost;
+
+    // These findings cost the validator its seat, however healthy it is otherwise.
     if node.record.superseded_by.is_some() {
-        return failed(why, Now::ZERO, false);
+        return undated_failure(why, false);
     }
-    if let Some(unfit) = beat.and_then(|beat| beat.unfit.as_ref()).filter(|_| heard) {
-        let why = unfit.clone();
-        return failed(Reason::Unfit { why }, Now::ZERO, false);
+    let reports_in_time = matches!(verdict.state, NodeState::Healthy | NodeState::Syncing);
+    if reports_in_time && let Some(unfit) = heartbeat.and_then(|beat| beat.unfit.as_ref()) {
+        return undated_failure(Reason::Unfit { why: unfit.clone() }, false);
     }
-    if state
-        .conduct
-        .equivocations()
-        .contains_key(&node.record.public_key)
-    {
-        return failed(Reason::Equivocated, Now::ZERO, votes);
+    if state.conduct.equivocations().contains_key(key) {
+        return undated_failure(Reason::Equivocated, is_voting);
     }
     if node.has_lost_data() {
-        return failed(Reason::DataLost, Now::ZERO, votes);
+        return undated_failure(Reason::DataLost, is_voting);
     }
     if node.record.leaving.is_some() {
-        return ValidatorCondition::Leaving { votes };
+        return ValidatorCondition::Leaving { votes: is_voting };
     }
-    let excused =
-        managed.and_then(|managed| state.feature_requests.excused_until(&managed.record.label));
-    if let Some(until) = excused.filter(|until| now < *until && !votes) {
-        return ValidatorCondition::Waiting {
-            why: Reason::Upgrading,
-            until: Some(until),
-        };
+
+    // A planned restart excuses the validator for a limited time, even if it crashes meanwhile.
+    if let Some(managed) = managed
+        && let Some(excused_until) = state.feature_requests.excused_until(&managed.record.label)
+        && now < excused_until
+        && !is_voting
+    {
+        return waiting(Reason::Upgrading, Some(excused_until));
     }
-    let loops = managed.and_then(|managed| managed.backoff.loops_until());
-    if loops.is_some_and(|until| now < until) {
-        let since = managed.map_or(Now::ZERO, Managed::ended_at);
-        return failed(Reason::CrashLoop, since, votes);
+
+    let exited_at = managed.map_or(Now::ZERO, Managed::ended_at);
+    let is_in_crash_loop = managed
+        .and_then(|managed| managed.backoff.loops_until())
+        .is_some_and(|until| now < until);
+    if is_in_crash_loop {
+        return failure(Reason::CrashLoop, exited_at, is_voting);
     }
-    let waiting = |why, until| ValidatorCondition::Waiting { why, until };
+
+    if is_voting {
+        return ValidatorCondition::Live;
+    }
+
     match verdict.state {
-        _ if votes => ValidatorCondition::Live,
-        NodeState::Healthy if silent => waiting(Reason::VotesMissing, None),
+        NodeState::Healthy if are_votes_lost => waiting(Reason::VotesMissing, None),
         NodeState::Healthy => waiting(Reason::NotVotingYet, None),
         NodeState::Syncing => waiting(Reason::Syncing, None),
-        NodeState::Stopped => failed(why, managed.map_or(Now::ZERO, Managed::ended_at), false),
-        NodeState::Failed if node.is_hung() => failed(why, Now::ZERO, false),
+        NodeState::Stopped => failure(why, exited_at, false),
+        NodeState::Failed if node.is_hung() => undated_failure(why, false),
         NodeState::Failed => match managed {
             Some(managed) if !managed.is_running() || managed.blocked_since().is_some() => {
-                let since = managed.blocked_since().unwrap_or(managed.ended_at());
-                let until = since + state.rules.timings.unhealthy_after;
-                if now < until && !managed.backoff.is_refused_repeatedly() {
-                    waiting(why, Some(until))
-                } else {
-                    failed(why, since, false)
-                }
+                condition_while_down(state, managed, why, now)
             }
-            // Known from silence: `is_isolated` says whether the others are heard. For how long
-            // it is silent is no news.
-            _ => failed(Reason::Unheard, Now::ZERO, false),
+            // Only the missing heartbeats show this failure. It needs no date, because
+            // `is_isolated` checks whether the other validators still report.
+            _ => undated_failure(Reason::Unheard, false),
         },
         _ => waiting(why, verdict.deadline),
     }
+}
+
+/// Returns the condition of a validator whose instance has exited or cannot run. The validator has
+/// `unhealthy_after` to come back, unless the runtime keeps refusing to start it.
+fn condition_while_down(
+    state: &KernelState,
+    managed: &Managed,
+    why: Reason,
+    now: Now,
+) -> ValidatorCondition {
+    let down_since = managed.blocked_since().unwrap_or(managed.ended_at());
+    let give_up_at = down_since + state.rules.timings.unhealthy_after;
+
+    if now < give_up_at && !managed.backoff.is_refused_repeatedly() {
+        waiting(why, Some(give_up_at))
+    } else {
+        failure(why, down_since, false)
+    }
+}
+
+fn waiting(why: Reason, until: Option<Now>) -> ValidatorCondition {
+    ValidatorCondition::Waiting { why, until }
+}
+
+fn failure(why: Reason, since: Now, is_voting: bool) -> ValidatorCondition {
+    ValidatorCondition::Failed {
+        why,
+        since,
+        votes: is_voting,
+    }
+}
+
+/// Returns a failure that counts as known since the start of this process. The planner acts on it
+/// without waiting for a newer heartbeat from another validator.
+fn undated_failure(why: Reason, is_voting: bool) -> ValidatorCondition {
+    failure(why, Now::ZERO, is_voting)
 }

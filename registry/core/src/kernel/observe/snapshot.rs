@@ -1,26 +1,27 @@
-//! The inputs of the planner and of a recovery at one moment.
+//! Assembles the inputs of the planner and of a recovery from the kernel's state at one moment.
 
 use std::collections::BTreeMap;
 
-use axolotl_common::{NodeId, QuorumRule, Zone, registry_api::NodeState};
+use axolotl_common::{NodeId, PublicKey, QuorumRule, Zone, registry_api::NodeState};
 
 use super::{
-    archives,
-    candidates::{self, stage},
-    cordon, exits, forming, inhibitors, observed_instances, owners, proposals, seats,
+    archives, candidates, cordon, exits, forming, inhibitors, observed_instances, owners,
+    proposals, seats,
 };
 use crate::{
     Now,
     kernel::{
         fleet::lifecycle::Managed,
         frontier,
+        membership::chain::TrackedChain,
+        nodes::liveness::Verdicts,
         planner::{
             desired::{Desired, DesiredState},
             observed::{
                 CandidateStage, GenesisFormation, Observed, ObservedInstance, PendingChange, Seat,
                 ValidatorCondition,
             },
-            placement::{self, order},
+            placement,
         },
         recovery::{ClusterView, NodeView},
         state::KernelState,
@@ -32,72 +33,61 @@ use crate::{
     },
 };
 
-/// Returns the desired state.
+/// Returns the desired state of the cluster.
 pub(crate) fn desired(state: &KernelState) -> Desired {
-    let wish = |managed: &Managed| {
-        let node = state.nodes.node_run_by(&managed.record.label);
-        let leaving = node.and_then(|node| node.record.leaving);
-        let votes =
-            node.is_some_and(|node| state.membership.has_or_gets_seat(&node.record.public_key));
-        match (managed.record.removing, managed.record.stopped) {
-            (Some(why), _) => DesiredState::Removed(why),
-            (None, _) if leaving == Some(Leaving::Delete) && !votes => {
-                DesiredState::Removed(Removal::Deleted)
-            }
-            (None, Some(Stop::Drained)) => DesiredState::Drained,
-            (None, Some(_)) if leaving == Some(Leaving::Drain) => DesiredState::Drained,
-            (None, Some(stop)) => DesiredState::Stopped(stop),
-            (None, None) => DesiredState::Run,
-        }
-    };
-    let nodes = state.fleet.managed().iter();
     Desired {
         validators: state.membership.target(),
         shutdown: state.fleet.is_shut_down(),
-        nodes: nodes.map(|(label, m)| (label.clone(), wish(m))).collect(),
+        nodes: state
+            .fleet
+            .managed()
+            .iter()
+            .map(|(label, managed)| (label.clone(), desired_state_of(state, managed)))
+            .collect(),
     }
 }
 
-/// Returns the observed state. `fence` is the reason why the registry must not act, if there is one.
+/// Returns the desired state of one managed node.
+fn desired_state_of(state: &KernelState, managed: &Managed) -> DesiredState {
+    if let Some(why) = managed.record.removing {
+        return DesiredState::Removed(why);
+    }
+
+    // A validator that the operator has deleted is removed only once it has lost its seat.
+    let node = state.nodes.node_run_by(&managed.record.label);
+    let leaving = node.and_then(|node| node.record.leaving);
+    let has_seat =
+        node.is_some_and(|node| state.membership.has_or_gets_seat(&node.record.public_key));
+    if leaving == Some(Leaving::Delete) && !has_seat {
+        return DesiredState::Removed(Removal::Deleted);
+    }
+
+    match managed.record.stopped {
+        Some(Stop::Drained) => DesiredState::Drained,
+        Some(_) if leaving == Some(Leaving::Drain) => DesiredState::Drained,
+        Some(stop) => DesiredState::Stopped(stop),
+        None => DesiredState::Run,
+    }
+}
+
+/// Returns the observed state of the cluster. `fence` is the reason why the registry must not act,
+/// if there is one.
 pub(crate) fn observe(state: &KernelState, now: Now, fence: Option<Fence>) -> Observed {
     let verdicts = state.verdicts(now);
-    let reached = state.reached(now);
     let chain = state.membership.chain();
-    let seats: Vec<Seat> = chain
-        .iter()
-        .flat_map(|chain| chain.validators.members())
-        .map(|member| {
-            let by_peers = reached.get(&member.public_key).copied();
-            seats::seat(state, member, &verdicts, by_peers, now)
-        })
-        .collect();
-    let mut candidates = candidates::candidates(state, &verdicts, now);
     let rule = chain.map_or_else(QuorumRule::default, |chain| chain.validators.rule());
+
+    let seats = current_seats(state, &verdicts, now);
+    let mut candidates = candidates::candidates(state, &verdicts, now);
     placement::sort(&mut candidates, &seats, rule, state.membership.target());
-    let archives = state
-        .nodes
-        .all()
-        .iter()
-        .filter(|(_, node)| node.record.archive);
+
     let mut observed = Observed {
         runs_nodes: state.fleet.runs_nodes(),
         inhibitors: inhibitors::inhibitors(state, fence, now),
-        forming: chain.is_none().then(|| forming(state)),
+        forming: chain.is_none().then(|| formation_progress(state)),
         quorum: rule,
         seats,
-        pending: chain.and_then(|chain| {
-            let signed = chain.pending.as_ref()?;
-            // A parameter record may wait for days, and must not hold up healing. It is signed again if it is displaced.
-            if signed.record.kind.params().is_some() && chain.replaceable_at() <= now {
-                return None;
-            }
-            Some(PendingChange {
-                epoch: signed.record.number,
-                members: signed.record.members.clone(),
-                replaceable_at: chain.replaceable_at(),
-            })
-        }),
-        follow_up: None,
+        pending: chain.and_then(|chain| pending_change_of(chain, now)),
         recovering: state.recovering.clone(),
         owners: owners::observed(state, &candidates),
         candidates,
@@ -105,17 +95,23 @@ pub(crate) fn observe(state: &KernelState, now: Now, fence: Option<Fence>) -> Ob
             .fleet
             .managed()
             .values()
-            .map(|m| observed_instances::place(state, m, &verdicts, now))
+            .map(|managed| observed_instances::place(state, managed, &verdicts, now))
             .collect(),
         unapproved: forming::unapproved(state, |node| {
-            let verdict = verdicts.get(&node.record.label);
-            chain.is_some()
-                && stage(node, verdict.map(|verdict| verdict.state)) == CandidateStage::Ready
+            let health = verdicts
+                .get(&node.record.label)
+                .map(|verdict| verdict.state);
+            chain.is_some() && candidates::stage(node, health) == CandidateStage::Ready
         }),
         dismissed: observed_instances::dismissed(state, &verdicts),
-        serving: Vec::new(),
         living: candidates::living(state, &verdicts),
-        archives: archives.map(|(label, _)| label.clone()).collect(),
+        archives: state
+            .nodes
+            .all()
+            .iter()
+            .filter(|(_, node)| node.record.archive)
+            .map(|(label, _)| label.clone())
+            .collect(),
         restarting: state
             .feature_requests
             .excused
@@ -123,9 +119,17 @@ pub(crate) fn observe(state: &KernelState, now: Now, fence: Option<Fence>) -> Ob
             .map(|(instance, _)| instance),
         rules: state.rules.clone(),
 
-        silent: None,
+        // `crate::planning` fills this in, because it depends on the history feature.
+        serving: Vec::new(),
+
+        // The steps below fill these in.
         cordon: None,
+        silent: None,
+        follow_up: None,
     };
+
+    // The order matters. The cordon excuses some validators, lost votes may then make one fail, and
+    // the last two steps depend on the final conditions of the seats.
     cordon::apply(state, &mut observed);
     observed.review_silence(state.conduct.last_swap(), now);
     archives::reserve_seat(state, &mut observed);
@@ -133,12 +137,48 @@ pub(crate) fn observe(state: &KernelState, now: Now, fence: Option<Fence>) -> Ob
     observed
 }
 
+/// Returns the seats of the epoch in force; none before the genesis.
+fn current_seats(state: &KernelState, verdicts: &Verdicts, now: Now) -> Vec<Seat> {
+    let Some(chain) = state.membership.chain() else {
+        return Vec::new();
+    };
+
+    let reached_by_peers = state.reached(now);
+    chain
+        .validators
+        .members()
+        .iter()
+        .map(|member| {
+            let reached_at = reached_by_peers.get(&member.public_key).copied();
+            seats::seat(state, member, verdicts, reached_at, now)
+        })
+        .collect()
+}
+
+/// Returns the signed record that the planner has to wait for, if there is one.
+fn pending_change_of(chain: &TrackedChain, now: Now) -> Option<PendingChange> {
+    let signed = chain.pending.as_ref()?;
+
+    // A parameter record may wait for days, and must not hold up healing. If another record
+    // displaces it, it is signed again.
+    let is_params_record = signed.record.kind.params().is_some();
+    if is_params_record && chain.replaceable_at() <= now {
+        return None;
+    }
+
+    Some(PendingChange {
+        epoch: signed.record.number,
+        members: signed.record.members.clone(),
+        replaceable_at: chain.replaceable_at(),
+    })
+}
+
 /// Returns the cluster as a recovery sees it; `None` before the genesis.
 pub(crate) fn seen(state: &KernelState, now: Now, fence: Option<Fence>) -> Option<ClusterView<'_>> {
     seen_with(state, &observe(state, now, None), now, fence)
 }
 
-/// As [`seen`], from a state that was observed already.
+/// Works like [`seen`], for a caller that already has the observed state.
 pub(crate) fn seen_with<'a>(
     state: &'a KernelState,
     observed: &Observed,
@@ -146,6 +186,9 @@ pub(crate) fn seen_with<'a>(
     fence: Option<Fence>,
 ) -> Option<ClusterView<'a>> {
     let chain = state.membership.chain()?;
+
+    // A shutdown or the registry's own isolation looks like a lost quorum, and must not start a
+    // recovery.
     let fence = if state.fleet.is_shut_down() {
         Some(Fence::ShuttingDown)
     } else if observed.is_isolated(now) {
@@ -153,34 +196,7 @@ pub(crate) fn seen_with<'a>(
     } else {
         fence
     };
-    let candidate = |label: &NodeId| observed.candidates.iter().find(|c| c.label == *label);
-    let verdicts = state.verdicts(now);
-    let mut nodes = BTreeMap::new();
-    for (label, node) in state.nodes.all() {
-        let beat = node.live.beat.as_ref().map(|(_, beat)| beat);
-        let unfit = beat.is_some_and(|beat| beat.unfit.is_some());
-        if unfit || node.record.superseded_by.is_some() {
-            continue;
-        }
-        let health = verdicts.get(label).map(|verdict| verdict.state);
-        let candidate = candidate(label);
-        let heard = |at: Now| state.rules.is_news(at, now);
-        let facts = NodeView {
-            member: node.record.as_member(),
-            stream: node.live.stream,
-            // A node that has just registered has not reported yet whether it can answer for its votes.
-            heard: beat.is_some_and(|beat| !beat.data_lost) && node.live.heard.is_some_and(heard),
-            live: matches!(
-                health,
-                Some(NodeState::Healthy | NodeState::Syncing | NodeState::Unreachable)
-            ) || state.is_excused(&node.record, now),
-            candidate: candidate.is_some_and(|c| c.member.is_some()),
-            revoked: node.record.standing == Standing::Revoked,
-            level: candidate.is_some_and(|c| c.stage == CandidateStage::Ready),
-            height: beat.map_or(state.membership.origin().height(), |beat| beat.height),
-        };
-        nodes.insert(node.record.public_key, facts);
-    }
+
     let is_unfit = |seat: &&Seat| {
         matches!(
             seat.condition,
@@ -190,6 +206,11 @@ pub(crate) fn seen_with<'a>(
             }
         )
     };
+    let has_unready_candidate = observed
+        .candidates
+        .iter()
+        .any(|candidate| candidate.stage != CandidateStage::Ready);
+
     Some(ClusterView {
         unfit: observed
             .seats
@@ -199,86 +220,157 @@ pub(crate) fn seen_with<'a>(
             .collect(),
         frontier: frontier::highest(state),
         epochs: chain.epochs(),
-        nodes,
+        nodes: nodes_for_recovery(state, observed, now),
         trust: state.rules.trust,
         platform: state.rules.platform,
         endorsements: state.endorsements.clone(),
         exits_proven: exits::are_proven(state, now),
         awaits_restarts: exits::awaits_restarts(state, &observed.seats, now),
-        awaits_heartbeats: awaits_heartbeats(state, observed, now),
-        expects_nodes: can_add_nodes(observed)
-            || observed
-                .candidates
-                .iter()
-                .any(|one| one.stage != CandidateStage::Ready),
+        awaits_heartbeats: awaits_first_heartbeats(state, observed, now),
+        expects_nodes: can_add_nodes(observed) || has_unready_candidate,
         fence,
     })
 }
 
-/// Whether this process or the chain has just started, and the validators that have yet to report would complete a quorum.
-fn awaits_heartbeats(state: &KernelState, observed: &Observed, now: Now) -> bool {
-    let count = |reasons: &[Reason]| {
-        let waits = |seat: &&Seat| matches!(&seat.condition, ValidatorCondition::Waiting { why, .. } if reasons.contains(why));
-        observed.seats.iter().filter(waits).count()
+/// Returns the registered nodes that a recovery may use: all but the unfit and superseded ones.
+fn nodes_for_recovery(
+    state: &KernelState,
+    observed: &Observed,
+    now: Now,
+) -> BTreeMap<PublicKey, NodeView> {
+    let verdicts = state.verdicts(now);
+
+    let mut nodes = BTreeMap::new();
+    for (label, node) in state.nodes.all() {
+        let heartbeat = node.live.beat.as_ref().map(|(_, beat)| beat);
+        let is_unfit = heartbeat.is_some_and(|beat| beat.unfit.is_some());
+        if is_unfit || node.record.superseded_by.is_some() {
+            continue;
+        }
+
+        // A registration alone is not enough. Only a heartbeat shows that the node still has the
+        // log of its votes.
+        let has_confirmed_data = heartbeat.is_some_and(|beat| !beat.data_lost);
+        let was_seen_recently = node
+            .live
+            .heard
+            .is_some_and(|at| state.rules.is_news(at, now));
+
+        let is_alive = matches!(
+            verdicts.get(label).map(|verdict| verdict.state),
+            Some(NodeState::Healthy | NodeState::Syncing | NodeState::Unreachable)
+        );
+        let candidate = observed
+            .candidates
+            .iter()
+            .find(|candidate| candidate.label == *label);
+
+        let node_view = NodeView {
+            member: node.record.as_member(),
+            stream: node.live.stream,
+            heard: has_confirmed_data && was_seen_recently,
+            live: is_alive || state.is_excused(&node.record, now),
+            candidate: candidate.is_some_and(|candidate| candidate.member.is_some()),
+            revoked: node.record.standing == Standing::Revoked,
+            level: candidate.is_some_and(|candidate| candidate.stage == CandidateStage::Ready),
+            height: heartbeat.map_or(state.membership.origin().height(), |beat| beat.height),
+        };
+        nodes.insert(node.record.public_key, node_view);
+    }
+    nodes
+}
+
+/// Returns whether this process or the chain has just started, and the validators that have yet to
+/// report would complete a quorum.
+fn awaits_first_heartbeats(state: &KernelState, observed: &Observed, now: Now) -> bool {
+    let origin_height = state.membership.origin().height();
+    let has_process_just_started = now < observed.rules.timings.unhealthy_after;
+    let has_chain_just_started = state
+        .nodes
+        .all()
+        .values()
+        .all(|node| node.live.head <= origin_height);
+    if !has_process_just_started && !has_chain_just_started {
+        return false;
+    }
+
+    let count_waiting_for = |reasons: &[Reason]| {
+        let is_waiting = |seat: &&Seat| match &seat.condition {
+            ValidatorCondition::Waiting { why, .. } => reasons.contains(why),
+            _ => false,
+        };
+        observed.seats.iter().filter(is_waiting).count()
     };
-    let unheard = count(&[
+    let yet_to_report = count_waiting_for(&[
         Reason::NotHeardYet,
         Reason::NotRegisteredYet,
         Reason::NoHeartbeatYet,
     ]);
-    let heard = observed.voting() + count(&[Reason::NotVotingYet, Reason::Syncing]);
-    let origin = state.membership.origin().height();
-    let is_early = now < observed.rules.timings.unhealthy_after
-        || state
-            .nodes
-            .all()
-            .values()
-            .all(|node| node.live.head <= origin);
-    is_early && (1..=unheard).contains(&observed.quorum_now().saturating_sub(heard))
+    let reporting = observed.voting() + count_waiting_for(&[Reason::NotVotingYet, Reason::Syncing]);
+
+    let missing_for_quorum = observed.quorum_now().saturating_sub(reporting);
+    missing_for_quorum > 0 && missing_for_quorum <= yet_to_report
 }
 
-/// Whether the planner adds nodes for empty seats, now or after a back-off.
+/// Returns whether the planner adds nodes for empty seats, now or after a back-off.
 fn can_add_nodes(observed: &Observed) -> bool {
+    let is_replacement = true;
     observed.runs_nodes
         && observed.owners.is_none()
-        && observed.room(true) > 0
+        && observed.room(is_replacement) > 0
         && !observed.is_refused()
 }
 
-fn forming(state: &KernelState) -> GenesisFormation {
-    let unregistered = |managed: &&Managed| {
+/// Returns what the genesis still needs.
+fn formation_progress(state: &KernelState) -> GenesisFormation {
+    let is_yet_to_register = |managed: &&Managed| {
         managed.is_wanted() && state.nodes.node_run_by(&managed.record.label).is_none()
     };
     GenesisFormation {
         missing: forming::waiting_for(state),
-        on_their_way: state.fleet.managed().values().filter(unregistered).count(),
+        on_their_way: state
+            .fleet
+            .managed()
+            .values()
+            .filter(is_yet_to_register)
+            .count(),
         not_before: state.rules.genesis_timeout,
     }
 }
 
-/// Returns the zones for the first start of an instance, the best first; none where the runtime knows no zones.
+/// Returns the zones for the first start of an instance, the best first. Returns none if the
+/// runtime knows no zones.
 pub(crate) fn zones_for(state: &KernelState, label: &NodeId, now: Now) -> Vec<Zone> {
     if state.rules.zones.is_empty() {
         return Vec::new();
     }
     let observed = observe(state, now, None);
-    let is_coming = |place: &&ObservedInstance| {
-        place.running && !place.member && place.useless.is_none() && place.label != *label
+
+    // Count the other running nodes that may get a seat, which observers never do. Otherwise nodes
+    // that are started together would all choose the same zone.
+    let may_get_seat = |instance: &&ObservedInstance| {
+        instance.running
+            && !instance.member
+            && instance.useless.is_none()
+            && instance.label != *label
     };
-    let coming = observed.places.iter().filter(is_coming);
-    let coming = coming.filter_map(|place| state.fleet.managed().get(&place.label));
-    // Observers take no seat.
-    let coming = coming.filter(|managed| !managed.record.observer);
-    let coming = coming.map(|managed| managed.zone().cloned());
-    let coming: Vec<Option<Zone>> = coming.collect();
-    let mut zones = order(
+    let incoming_zones: Vec<Option<Zone>> = observed
+        .places
+        .iter()
+        .filter(may_get_seat)
+        .filter_map(|instance| state.fleet.managed().get(&instance.label))
+        .filter(|managed| !managed.record.observer)
+        .map(|managed| managed.zone().cloned())
+        .collect();
+
+    let mut zones = placement::order(
         &observed,
         state.membership.target(),
-        &coming,
+        &incoming_zones,
         &state.rules.zones,
     );
-    if let Some(hold) = observed.cordon.as_ref() {
-        zones.retain(|zone| *zone != hold.zone);
+    if let Some(cordon) = &observed.cordon {
+        zones.retain(|zone| *zone != cordon.zone);
     }
     zones
 }

@@ -1,63 +1,77 @@
-//! Keeps a quorum of the seats outside a cordoned zone.
+//! Keeps a quorum of the seats outside a *cordoned* zone, which is one that is under maintenance
+//! and may be switched off at any moment.
 
 use axolotl_common::{Member, Zone};
 
 use super::{
     failed, is_victim,
-    observed::{Observed, Seat},
+    observed::{Candidate, Observed},
 };
 use crate::types::plan::QuorumLack;
 
-/// Returns how many seats the other zones lack for a quorum.
+/// Returns how many more seats the zones other than `zone` would need to form a quorum.
 pub(crate) fn shortfall(observed: &Observed, zone: &Zone) -> usize {
-    let outside = observed.seats.iter().filter(|seat| !seat.is_in(zone));
-    observed.quorum_now().saturating_sub(outside.count())
+    let seats_outside = observed.seats.iter().filter(|seat| !seat.is_in(zone));
+    observed.quorum_now().saturating_sub(seats_outside.count())
 }
 
-/// Returns how many seats must leave the cordoned zone, besides those that are being replaced anyway.
+/// Returns how many seats must leave the cordoned zone, besides those that are outgoing anyway.
 pub(crate) fn moves(observed: &Observed) -> usize {
-    match observed.cordon.as_ref() {
-        Some(cordon) if cordon.drains && observed.recovering.is_none() => {
-            let inside = observed
-                .seats
-                .iter()
-                .filter(|seat| seat.is_in(&cordon.zone));
-            // An owned seat may wait for days.
-            let replaced = inside.filter(|seat| is_victim(seat) && observed.owners.is_none());
-            shortfall(observed, &cordon.zone).saturating_sub(replaced.count())
-        }
-        _ => 0,
+    let Some(cordon) = &observed.cordon else {
+        return 0;
+    };
+    if !cordon.drains || observed.recovering.is_some() {
+        return 0;
     }
+
+    // An outgoing seat with an owner does not count: it may wait for a spare for days.
+    let leaving_anyway = if observed.owners.is_some() {
+        0
+    } else {
+        observed
+            .seats
+            .iter()
+            .filter(|seat| seat.is_in(&cordon.zone) && is_victim(seat))
+            .count()
+    };
+    shortfall(observed, &cordon.zone).saturating_sub(leaving_anyway)
 }
 
-/// Returns why a set must wait for the end of the maintenance: it would depend more on the cordoned zone, and heals nothing.
+/// Returns a reason to defer the set `members` until the maintenance ends, if that set would depend
+/// more on the cordoned zone than the current one does.
 pub(crate) fn lack(observed: &Observed, members: &[Member]) -> Option<QuorumLack> {
     let zone = &observed.cordon.as_ref()?.zone;
-    let stays = |seat: &Seat| members.contains(&seat.member);
-    if observed
+
+    // Healing takes precedence over the maintenance.
+    let removes_failed_validator = observed
         .seats
         .iter()
-        .any(|seat| failed(seat) && !stays(seat))
-    {
+        .any(|seat| failed(seat) && !members.contains(&seat.member));
+    if removes_failed_validator {
         return None;
     }
-    let seated = observed
+
+    let staying_inside = observed
         .seats
         .iter()
-        .filter(|seat| seat.is_in(zone) && stays(seat));
-    let joining = observed.candidates.iter().filter(|one| {
-        one.zone.as_ref() == Some(zone)
-            && one
-                .member
-                .as_ref()
-                .is_some_and(|member| members.contains(member))
-    });
+        .filter(|seat| seat.is_in(zone) && members.contains(&seat.member))
+        .count();
+    let gets_seat = |candidate: &Candidate| {
+        candidate
+            .member
+            .as_ref()
+            .is_some_and(|member| members.contains(member))
+    };
+    let joining_inside = observed
+        .candidates
+        .iter()
+        .filter(|candidate| candidate.zone.as_ref() == Some(zone) && gets_seat(candidate))
+        .count();
+
+    // The other zones may already fall short of a quorum. The change must not widen that gap.
     let n = members.len();
-    let outside = n.saturating_sub(seated.count() + joining.count());
+    let outside = n.saturating_sub(staying_inside + joining_inside);
     let quorum = observed.quorum.quorum(n);
-    (outside + shortfall(observed, zone) < quorum).then_some(QuorumLack::Maintenance {
-        outside,
-        n,
-        quorum,
-    })
+    let widens_shortfall = outside + shortfall(observed, zone) < quorum;
+    widens_shortfall.then_some(QuorumLack::Maintenance { outside, n, quorum })
 }

@@ -6,32 +6,32 @@ use axolotl_common::NodeId;
 
 use crate::types::reason::{Removal, Stop};
 
-/// Desired state of a node that the runtime runs.
+/// The desired state of one managed node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DesiredState {
     /// The node runs.
     Run,
     /// The node stays stopped.
     Stopped(Stop),
-    /// The node stays stopped and keeps its data, since the operator drained it.
+    /// The node stays stopped and keeps its data, because the operator drained it.
     Drained,
     /// The node is removed.
     Removed(Removal),
 }
 
-/// The desired state.
+/// The desired state of the whole cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Desired {
     /// Number of validators.
     pub validators: usize,
-    /// Whether everything is to be stopped.
+    /// Whether every node is to be stopped.
     pub shutdown: bool,
-    /// Nodes of the runtime, by label.
+    /// The desired state of each managed node, by label.
     pub nodes: BTreeMap<NodeId, DesiredState>,
 }
 
 impl Desired {
-    /// Returns the desired state of a node; without a decision about the node, it runs.
+    /// Returns the desired state of a node. A node without an entry is to run.
     pub fn of(&self, label: &NodeId) -> DesiredState {
         self.nodes.get(label).copied().unwrap_or(DesiredState::Run)
     }

@@ -1,24 +1,31 @@
-//! When another node takes the seat of a validator that is alive while its votes are lost.
+//! Decides when to replace a validator that is alive, but whose votes do not reach the others.
 //!
-//! The validator repairs its paths first: it announces its subscriptions again after 3 s, opens its connections again
-//! after 5 s, and restarts its network after 10 s (`vote_paths` in `node/network`). Only if none of that helps, the
-//! cause is taken to lie in the node, or where it runs:
+//! The validator first tries to repair its links: it announces its subscriptions again after 3 s,
+//! reopens its connections after 5 s, and restarts its network after 10 s (`vote_paths` in
+//! `node/network`). If none of that helps, the cause is assumed to lie in the node or its machine.
+//! The validator is then replaced, in a *swap*, once all of the following hold:
 //!
-//! | rule | why |
-//! |---|---|
-//! | its votes have been missing for [`REPLACED_AFTER`], and for [`REPLACED_BEHIND`] decided heights | its repairs have had their time; an idle chain decides a block every 5 s |
-//! | the newest reports confirm it, and a quorum votes without it | otherwise nobody could finalise the change |
-//! | no other validator is failed, and no change is under way | one that is gone comes first: the seat of this one may still count |
-//! | one in [`SWAP_INTERVAL`] | a fault of the network must not renew the validators one by one |
-//! | not if its predecessor was replaced for the same reason, less than [`SWAP_INTERVAL`] before its votes ceased to arrive | the cause is then where both ran, or in the network: an operator is alerted, and nobody else is replaced for it until its votes arrive |
+//! 1. Its votes have been missing for [`REPLACED_AFTER`] and for [`REPLACED_BEHIND`] decided
+//!    heights, so that its repairs have had time to work.
+//! 2. The newest reports confirm the loss, and a quorum votes without it. Otherwise the change
+//!    could not be finalised.
+//! 3. No other validator is failed, and no change is under way. A validator that is gone is
+//!    replaced first, because this one may still count towards the quorum.
+//! 4. There was no other swap within [`SWAP_INTERVAL`]. Otherwise a network fault would cause all
+//!    validators to be replaced, one by one.
+//! 5. The successor from the last swap has not lost its votes too, within [`SWAP_INTERVAL`] of that
+//!    swap. If it has, the cause lies where both ran, or in the network. An operator is then
+//!    alerted, and there is no further swap until the successor's votes arrive.
 //!
-//! Every successor counts, also one in another zone: the cause may lie in the network between the zones.
+//! The last rule also applies to a successor in another zone, because the cause may lie in the
+//! network between the zones.
 
 use std::time::Duration;
 
 use axolotl_common::{NodeId, registry_api::SILENT_AFTER};
 
 use super::{
+    failed,
     observed::{Observed, Seat, ValidatorCondition},
     owners::spares,
 };
@@ -29,95 +36,159 @@ use crate::{
     types::{plan::Waiting, reason::Reason},
 };
 
-/// Time without votes after which a living validator is replaced. Twice the time after which it has restarted its
-/// network for the first time.
+/// Time without votes after which a living validator is replaced. It is twice the time by which the
+/// validator has restarted its network for the first time.
 pub const REPLACED_AFTER: Duration = Duration::from_secs(30);
-/// Decided heights without votes after which a living validator is replaced: 30 s of an idle chain.
+/// Decided heights without votes after which a living validator is replaced. They take 30 s on an
+/// idle chain, which decides a block every 5 s.
 pub const REPLACED_BEHIND: u64 = 6;
 
 const _: () = assert!(SILENT_AFTER.as_secs() < REPLACED_AFTER.as_secs());
 
 impl Observed {
-    /// Declares the validator failed whose votes have been lost for the longest time, if it is to be replaced; else
-    /// records what keeps it from that.
-    pub(crate) fn review_silence(&mut self, last: Option<&LastSwap>, now: Now) {
-        let same = last.and_then(|last| self.same_symptom(last, now));
-        if let Some(node) = same.filter(|_| !mutant!(SeriesContinued)) {
+    /// Declares the validator whose votes have been lost the longest to be failed, if the rules of
+    /// this module allow its replacement. Otherwise records what the replacement waits for.
+    pub(crate) fn review_silence(&mut self, last_swap: Option<&LastSwap>, now: Now) {
+        if let Some(last_swap) = last_swap
+            && let Some(node) = self.successor_with_lost_votes(last_swap, now)
+            && !mutant!(SeriesContinued)
+        {
             self.silent = Some(Waiting::SameSymptom { node });
             return;
         }
-        let silent = self.seats.iter().enumerate().filter_map(|(place, seat)| {
-            let why = &Reason::VotesMissing;
-            let waits =
-                matches!(&seat.condition, ValidatorCondition::Waiting { why: w, .. } if w == why);
-            let silence = seat.silence.as_ref().filter(|_| waits)?;
-            Some((silence.since, seat.number, place))
-        });
-        let Some((since, _, place)) = silent.min() else {
+
+        let Some((index, silent_since)) = self.longest_silence() else {
             return;
         };
-        let due = since + (REPLACED_AFTER - SILENT_AFTER);
-        let is_gone = |condition: &ValidatorCondition| {
-            matches!(condition, ValidatorCondition::Failed { .. }) && !mutant!(SilentBeforeGone)
-        };
-        // A seat whose owner has no spare may wait for days.
-        let has_spare = |seat: &&Seat| self.owners.is_none() || spares(self, seat).next().is_some();
-        let another = self
-            .seats
-            .iter()
-            .filter(has_spare)
-            .find(|seat| is_gone(&seat.condition));
-        let another = another.map(|seat| seat.member.node_id.clone());
-        let has_quorum = self.voting_lately() >= self.quorum_now();
-        let is_proposal = self.awaits_approval();
-        let is_busy = (self.pending.is_some() && !is_proposal) || self.recovering.is_some();
-        let Some(seat) = self.seats.get_mut(place) else {
-            return;
-        };
-        let (key, node) = (seat.member.public_key, seat.member.node_id.clone());
-        if now < due {
-            seat.condition = ValidatorCondition::Waiting {
+        let replace_at = replacement_time(silent_since);
+        if now < replace_at {
+            let waiting = ValidatorCondition::Waiting {
                 why: Reason::VotesMissing,
-                until: Some(due),
+                until: Some(replace_at),
             };
+            self.set_condition(index, waiting);
             return;
         }
-        let silence = seat.silence.as_ref();
-        let is_lost = silence.is_some_and(|s| s.is_confirmed && s.behind >= REPLACED_BEHIND);
-        // Decided already: the record is on its way, or no block carried it.
-        let decided =
-            |last: &&LastSwap| last.swap.replaced == key && since + SWAP_INTERVAL <= last.until;
-        let is_decided = last.filter(decided).is_some();
-        let is_signed = is_decided && self.pending.is_some();
-        if !is_signed && (!is_lost || !has_quorum || is_busy) {
+
+        let Some(seat) = self.seats.get(index) else {
+            return;
+        };
+        let node = seat.member.node_id.clone();
+
+        // The last swap may be this very replacement, decided during the current silence. While its
+        // record is pending, the validator stays failed whatever the newest reports say.
+        let is_already_decided = last_swap.is_some_and(|last| {
+            last.swap.replaced == seat.member.public_key
+                && silent_since + SWAP_INTERVAL <= last.until
+        });
+        let is_record_pending = is_already_decided && self.pending.is_some();
+        if !is_record_pending && !self.can_start_swap(seat) {
             return;
         }
-        if let Some(gone) = another {
+
+        if let Some(gone) = self.failed_validator_to_replace_first() {
             self.silent = Some(Waiting::GoneFirst { node, gone });
             return;
         }
-        let pause = last.filter(|last| !is_decided && now < last.until);
-        if let Some(last) = pause.filter(|_| !mutant!(SwapsUnlimited)) {
+
+        // Swaps are rate-limited, but repeating one that no block carried is not a new swap.
+        if let Some(last) = last_swap
+            && !is_already_decided
+            && now < last.until
+            && !mutant!(SwapsUnlimited)
+        {
             let minutes = (last.until - now).as_secs().div_ceil(60);
             self.silent = Some(Waiting::SwapPause { node, minutes });
             return;
         }
-        seat.condition = ValidatorCondition::Failed {
+
+        let failure = ValidatorCondition::Failed {
             why: Reason::VotesMissing,
-            since,
+            since: silent_since,
             votes: false,
         };
+        self.set_condition(index, failure);
     }
 
-    /// Returns the successor of the last replaced validator, if its votes have been lost for as long as costs others
-    /// their seat. It keeps its own, so neither the newest reports, nor the quorum, nor a change under way matter: an
-    /// alert that they could interrupt would be raised several times for one cause.
-    fn same_symptom(&self, last: &LastSwap, now: Now) -> Option<NodeId> {
-        let mut seats = self.seats.iter();
-        let seat = seats.find(|seat| seat.member.public_key == last.swap.successor)?;
-        let since = seat.silence.as_ref()?.since;
-        let is_due = now >= since + (REPLACED_AFTER - SILENT_AFTER) && since < last.until;
-        let keeps_seat = matches!(seat.condition, ValidatorCondition::Waiting { .. });
-        (is_due && keeps_seat).then(|| seat.member.node_id.clone())
+    /// Returns the index of the seat whose votes have been missing the longest, and since when that
+    /// is known. Considers only validators that have no other problem.
+    fn longest_silence(&self) -> Option<(usize, Now)> {
+        let only_lacks_votes = |seat: &Seat| {
+            matches!(
+                seat.condition,
+                ValidatorCondition::Waiting {
+                    why: Reason::VotesMissing,
+                    ..
+                }
+            )
+        };
+        let (silent_since, _, index) = self
+            .seats
+            .iter()
+            .enumerate()
+            .filter(|(_, seat)| only_lacks_votes(seat))
+            .filter_map(|(index, seat)| Some((seat.silence.as_ref()?.since, seat.number, index)))
+            .min()?;
+        Some((index, silent_since))
     }
+
+    /// Returns whether the loss of a validator's votes is confirmed, and the others are able to
+    /// finalise its replacement now.
+    fn can_start_swap(&self, seat: &Seat) -> bool {
+        let is_loss_confirmed = seat
+            .silence
+            .as_ref()
+            .is_some_and(|silence| silence.is_confirmed && silence.behind >= REPLACED_BEHIND);
+        let has_quorum = self.voting_lately() >= self.quorum_now();
+        // A proposal may wait for the owners for days, so it does not count as under way.
+        let is_change_under_way = self.pending.is_some() && !self.awaits_approval();
+
+        is_loss_confirmed && has_quorum && !is_change_under_way && self.recovering.is_none()
+    }
+
+    /// Returns a failed validator whose replacement takes precedence over a swap.
+    fn failed_validator_to_replace_first(&self) -> Option<NodeId> {
+        if mutant!(SilentBeforeGone) {
+            return None;
+        }
+
+        // A seat whose owner has no spare may wait for days, and must not hold up the swap.
+        let can_be_replaced =
+            |seat: &Seat| self.owners.is_none() || spares(self, seat).next().is_some();
+        self.seats
+            .iter()
+            .find(|seat| failed(seat) && can_be_replaced(seat))
+            .map(|seat| seat.member.node_id.clone())
+    }
+
+    /// Returns the successor from the last swap, if its votes were lost soon after that swap and
+    /// have been missing for [`REPLACED_AFTER`].
+    ///
+    /// The successor keeps its seat, so the newest reports, the quorum and any change under way do
+    /// not matter. If they could interrupt the alert, one cause would raise it several times.
+    fn successor_with_lost_votes(&self, last_swap: &LastSwap, now: Now) -> Option<NodeId> {
+        let successor = self
+            .seats
+            .iter()
+            .find(|seat| seat.member.public_key == last_swap.swap.successor)?;
+        let silent_since = successor.silence.as_ref()?.since;
+
+        let has_lasted_long_enough = now >= replacement_time(silent_since);
+        let began_soon_after_swap = silent_since < last_swap.until;
+        let keeps_seat = matches!(successor.condition, ValidatorCondition::Waiting { .. });
+        (has_lasted_long_enough && began_soon_after_swap && keeps_seat)
+            .then(|| successor.member.node_id.clone())
+    }
+
+    fn set_condition(&mut self, seat_index: usize, condition: ValidatorCondition) {
+        if let Some(seat) = self.seats.get_mut(seat_index) {
+            seat.condition = condition;
+        }
+    }
+}
+
+/// Returns when a validator's votes will have been missing for [`REPLACED_AFTER`]. They had already
+/// been missing for [`SILENT_AFTER`] when the registry learned of it at `silent_since`.
+fn replacement_time(silent_since: Now) -> Now {
+    silent_since + (REPLACED_AFTER - SILENT_AFTER)
 }

@@ -1,5 +1,6 @@
-//! The observed state of the cluster at one moment, the input of the planner. Built for each plan, never
-//! changed.
+//! The observed state of the cluster at one moment, which is the input of the planner.
+//!
+//! `observe::snapshot` builds it from the kernel's state for each plan. The planner only reads it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +15,7 @@ use crate::{
     kernel::membership::votes::Silence,
     types::{
         instance::InstanceOrigin,
-        plan::{Recovering, Waiting},
+        plan::{Recovering, SeatChange, Waiting},
         reason::{Reason, Removal},
         rules::Rules,
     },
@@ -24,17 +25,17 @@ use crate::{
 pub const CAUGHT_UP_BLOCKS: u64 = 5;
 /// A learner must stay caught up for this long before it may become a validator.
 pub const CAUGHT_UP_FOR: Duration = Duration::from_millis(500);
-/// Grace period after which a node that nobody needs is removed.
+/// Grace period after which a node that is not needed is removed.
 pub const SURPLUS_GRACE: Duration = Duration::from_secs(10);
-/// Time after which a change that waits for reports of the validators is considered again.
+/// Interval at which a step that waits for reports from the nodes is considered again.
 pub const NEWS_GRACE: Duration = Duration::from_secs(1);
 
-/// Condition of a validator.
+/// Whether a validator votes, and whether it keeps its seat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ValidatorCondition {
     /// The validator votes.
     Live,
-    /// The validator is neither expected to vote nor given up yet.
+    /// The validator is not expected to vote at present, but keeps its seat for now.
     Waiting {
         /// Reason for the condition.
         why: Reason,
@@ -47,23 +48,23 @@ pub enum ValidatorCondition {
         why: Reason,
         /// When the failure became known.
         since: Now,
-        /// Whether the validator may still vote, such as one that crashes again and again.
+        /// Whether the validator may still vote, as one in a crash loop does.
         votes: bool,
     },
-    /// The operator removes the validator. It `votes` until then.
+    /// The operator has asked for the validator's removal.
     Leaving {
-        /// Whether the validator votes.
+        /// Whether the validator votes in the meantime.
         votes: bool,
     },
 }
 
 impl ValidatorCondition {
-    /// Whether the validator does not vote, and is not expected back.
+    /// Returns whether the validator does not vote, and is not expected back.
     pub(crate) fn is_lost(&self) -> bool {
         !self.votes() && !matches!(self, Self::Waiting { .. })
     }
 
-    /// Whether the validator is expected to vote.
+    /// Returns whether the validator is expected to vote.
     pub fn votes(&self) -> bool {
         match self {
             Self::Live => true,
@@ -84,19 +85,18 @@ pub struct Seat {
     pub zone: Option<Zone>,
     /// Condition of the validator.
     pub condition: ValidatorCondition,
-    /// Whether the validator leads.
+    /// Whether the validator is the leader.
     pub leads: bool,
-    /// When the validator was last heard.
+    /// When the registry last received the validator's registration or heartbeat.
     pub heard: Option<Now>,
-    /// Whether the newest report about the validator is no older than a heartbeat: its own, or that of peers
-    /// that reach it.
+    /// Whether the validator, or a peer that reaches it, has reported within a heartbeat interval.
     pub lately: bool,
-    /// Whether the validator only fetches blocks that it missed: it may vote at any moment.
+    /// Whether the validator is only fetching blocks that it missed, and may vote at any moment.
     pub catches_up: bool,
-    /// Set when the other members report that they receive no votes of the validator. It is not expected to
-    /// vote; [`crate::kernel::planner::lost_votes`] decides when it is replaced.
+    /// Set when the other members report that they receive no votes from the validator. It is then
+    /// not expected to vote, and [`super::lost_votes`] decides when it is replaced.
     pub silence: Option<Silence>,
-    /// Whether the validator's instance runs; `None` when no runtime of the registry runs it.
+    /// Whether the validator's instance runs; `None` if the registry does not manage the node.
     pub running: Option<bool>,
     /// Label of the validator's instance, if the registry's runtime runs one.
     pub instance: Option<NodeId>,
@@ -108,19 +108,19 @@ impl Seat {
     }
 }
 
-/// Progress of a node that does not vote.
+/// Whether a candidate can take a seat now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CandidateStage {
     /// The node has been caught up for long enough: it may become a validator.
     Ready,
-    /// The node is on its way; the reason says how far.
+    /// The node cannot take a seat yet, for this reason.
     Coming(Reason),
 }
 
 /// A node that may become a validator.
 #[derive(Clone, Debug)]
 pub struct Candidate {
-    /// Label.
+    /// Label of the node.
     pub label: NodeId,
     /// Number of the node.
     pub number: u64,
@@ -128,36 +128,36 @@ pub struct Candidate {
     pub member: Option<Member>,
     /// Zone of the node, if it is known.
     pub zone: Option<Zone>,
-    /// Progress of the node.
+    /// Whether the node can take a seat now.
     pub stage: CandidateStage,
-    /// Label of the node's instance and who made it, if the registry's runtime runs one.
+    /// Label of the node's instance and who created it, if the registry's runtime runs one.
     pub instance: Option<(NodeId, InstanceOrigin)>,
     /// Since when the node is known not to be needed.
     pub surplus_since: Option<Now>,
 }
 
-/// An instance of the runtime.
+/// The process, container or pod of a managed node.
 #[derive(Clone, Debug)]
 pub struct ObservedInstance {
     /// Since when its node reports that it is hung.
     pub hung_since: Option<Now>,
-    /// Label.
+    /// Label of the instance.
     pub label: NodeId,
     /// Number of the node.
     pub number: u64,
-    /// Who made the instance.
+    /// Who created the instance.
     pub origin: InstanceOrigin,
     /// Whether the instance runs.
     pub running: bool,
-    /// Whether its node leads.
+    /// Whether its node is the leader.
     pub leads: bool,
-    /// Whether its node votes in the epoch in force, or will by the pending record.
+    /// Whether its node has a seat in the epoch in force, or gets one by a signed record.
     pub member: bool,
     /// Whether the runtime has no instance, and another tool is to create one.
     pub absent: bool,
     /// Whether the runtime has the node's data, as far as is known.
     pub has_data: bool,
-    /// Why the instance is useless, if it is.
+    /// Why the instance is of no further use and should be removed, if that is so.
     pub useless: Option<Removal>,
     /// Whether the instance is in a crash loop.
     pub loops: bool,
@@ -165,12 +165,12 @@ pub struct ObservedInstance {
     pub not_before: Option<Now>,
 }
 
-/// The forming of the genesis.
+/// What the genesis still needs before it can be formed.
 #[derive(Clone, Debug)]
 pub struct GenesisFormation {
-    /// Nodes that are still missing.
+    /// Nodes that have yet to register.
     pub missing: usize,
-    /// Instances that run or are to be started and have not registered.
+    /// Instances that run or are to be started, and whose nodes have not registered.
     pub on_their_way: usize,
     /// Nothing is started before this time.
     pub not_before: Now,
@@ -179,7 +179,7 @@ pub struct GenesisFormation {
 /// A signed record that no block carries yet.
 #[derive(Clone, Debug)]
 pub struct PendingChange {
-    /// Its epoch.
+    /// The epoch that the record starts.
     pub epoch: Epoch,
     /// The validators that it names.
     pub members: Vec<Member>,
@@ -187,16 +187,17 @@ pub struct PendingChange {
     pub replaceable_at: Now,
 }
 
-/// The cluster at one moment.
+/// The observed state of the whole cluster.
 #[derive(Clone, Debug)]
 pub struct Observed {
-    /// Settings.
+    /// The registry's settings.
     pub rules: Rules,
     /// Whether the registry starts and stops nodes.
     pub runs_nodes: bool,
-    /// What restricts the registry; read through [`super::permits::Permits`].
+    /// What restricts the registry. Some may have expired, so read them through
+    /// [`super::permits::Permits`].
     pub inhibitors: Vec<Inhibitor>,
-    /// The genesis, while it forms.
+    /// What the genesis still needs; `None` once it is formed.
     pub forming: Option<GenesisFormation>,
     /// The quorum rule of the chain.
     pub quorum: QuorumRule,
@@ -204,25 +205,26 @@ pub struct Observed {
     pub seats: Vec<Seat>,
     /// The newest signed record, if no block carries it yet.
     pub pending: Option<PendingChange>,
-    /// The record that the newest proposal needs next, since it came to nothing.
-    pub follow_up: Option<crate::types::plan::SeatChange>,
-    /// The recovery under way: it decides about the members, the planner prepares replacements.
+    /// The record to sign next because the newest proposal was displaced or has expired.
+    pub follow_up: Option<SeatChange>,
+    /// The recovery under way. It chooses the members, and the planner only prepares replacements.
     pub recovering: Option<Recovering>,
     /// Nodes that may become validators, in the order in which they are used.
     pub candidates: Vec<Candidate>,
     /// Who owns the seats and the candidates; `None` on a chain without owners.
     pub owners: Option<NodeOwners>,
-    /// Instances of the runtime.
+    /// The instances of all managed nodes.
     pub places: Vec<ObservedInstance>,
     /// Why a validator whose votes are lost is not replaced now.
     pub silent: Option<Waiting>,
     /// Nodes that have caught up and wait for an operator's approval.
     pub unapproved: Vec<NodeId>,
-    /// Nodes that operators removed and that do not vote any more: they receive a directive to stop.
+    /// Nodes that an operator removed, that have no seat and still run. They are directed to stop.
     pub dismissed: Vec<NodeId>,
-    /// Nodes that operators removed, and that run on until others have fetched the older blocks from them.
+    /// Nodes that an operator removed, but that keep running until others have fetched the older
+    /// blocks from them.
     pub serving: Vec<NodeId>,
-    /// Living nodes that are validators or may become such: no observers.
+    /// Number of living nodes that are validators or may become validators. Excludes observers.
     pub living: usize,
     /// Nodes that keep the state of every block.
     pub archives: BTreeSet<NodeId>,
@@ -233,7 +235,7 @@ pub struct Observed {
 }
 
 impl Observed {
-    /// Whether a proposal waits for the owners. Any record would void its approvals.
+    /// Returns whether a proposal waits for the owners. Any record would void its approvals.
     pub(crate) fn awaits_approval(&self) -> bool {
         self.owners
             .as_ref()
@@ -245,15 +247,16 @@ impl Observed {
         self.quorum.quorum(self.seats.len())
     }
 
-    /// Whether a candidate may take a seat: on a chain with owners, only one of the owner who endorsed it.
+    /// Returns whether a candidate may take a seat. On a chain with owners, the seat's owner must
+    /// have endorsed the candidate.
     pub fn may_take(&self, candidate: &Candidate, seat: &Seat) -> bool {
         self.owners.as_ref().is_none_or(|owners| {
-            let owner = owners.by_key.get(&seat.member.public_key);
-            owner.is_some() && owners.of(candidate) == owner
+            let seat_owner = owners.by_key.get(&seat.member.public_key);
+            seat_owner.is_some() && owners.of(candidate) == seat_owner
         })
     }
 
-    /// Whether the runtime cannot start a new node.
+    /// Returns whether the runtime cannot start a new node.
     pub fn is_refused(&self) -> bool {
         self.inhibitors
             .iter()
@@ -261,8 +264,8 @@ impl Observed {
     }
 
     /// Returns how many nodes may be added for seats. A replacement may exceed `MAX_NODES` by one.
-    pub fn room(&self, replaces: bool) -> usize {
-        (self.rules.max_living() + usize::from(replaces)).saturating_sub(self.living)
+    pub fn room(&self, is_replacement: bool) -> usize {
+        (self.rules.max_living() + usize::from(is_replacement)).saturating_sub(self.living)
     }
 
     /// Returns how many validators are expected to vote.
@@ -273,34 +276,43 @@ impl Observed {
             .count()
     }
 
-    /// Returns how many validators are expected to vote, by recent reports only. Of validators that fall
-    /// silent together, not all are known to have failed at the same moment.
+    /// Returns how many validators are expected to vote and have a recent report.
+    ///
+    /// Validators that go silent together are not all declared failed at the same moment. Counting
+    /// those without a recent report could therefore show a quorum that no longer exists.
     pub fn voting_lately(&self) -> usize {
-        let counts = |seat: &&Seat| seat.lately && seat.condition.votes();
-        self.seats.iter().filter(counts).count()
+        self.seats
+            .iter()
+            .filter(|seat| seat.lately && seat.condition.votes())
+            .count()
     }
 
-    /// Whether a validator is away for a planned restart.
-    fn is_restarting(&self, seat: &Seat) -> bool {
+    /// Returns whether a validator is away for a planned restart.
+    fn is_in_planned_restart(&self, seat: &Seat) -> bool {
         self.restarting.is_some() && seat.instance == self.restarting
     }
 
-    /// Whether the registry hears no validator although the runtime reports at least one that runs: then the
-    /// registry is the one that is cut off.
+    /// Returns whether no validator has reported recently, although the runtime says that at least
+    /// one runs. In that case the registry is cut off, and the validators have not failed.
     pub fn is_isolated(&self, now: Now) -> bool {
-        let heard = |seat: &Seat| seat.heard.is_some_and(|at| self.rules.is_news(at, now));
-        let runs = |seat: &Seat| seat.running == Some(true) && !self.is_restarting(seat);
-        !self.seats.is_empty()
-            && !self.rules.is_news(Now::ZERO, now)
-            && self.seats.iter().any(runs)
-            && !self.seats.iter().any(heard)
+        // A registry that has just started cannot have received heartbeats yet.
+        let has_just_started = self.rules.is_news(Now::ZERO, now);
+        if self.seats.is_empty() || has_just_started {
+            return false;
+        }
+
+        let should_report =
+            |seat: &Seat| seat.running == Some(true) && !self.is_in_planned_restart(seat);
+        let has_reported = |seat: &Seat| seat.heard.is_some_and(|at| self.rules.is_news(at, now));
+        self.seats.iter().any(should_report) && !self.seats.iter().any(has_reported)
     }
 
-    /// Whether some validator was heard after `since`, or none runs: then the failure of another one is no
-    /// sign that the registry itself is isolated.
-    pub fn is_confirmed(&self, since: Now) -> bool {
-        let heard = |seat: &Seat| seat.heard.is_some_and(|at| at >= since);
-        self.seats.iter().any(heard) || !self.seats.iter().any(|seat| seat.running == Some(true))
+    /// Returns whether the registry's own isolation is ruled out as the cause of a failure: some
+    /// validator has reported since the failure, or the runtime runs no validator that could.
+    pub fn is_confirmed(&self, failed_since: Now) -> bool {
+        let has_reported_since = |seat: &Seat| seat.heard.is_some_and(|at| at >= failed_since);
+        let is_running = |seat: &Seat| seat.running == Some(true);
+        self.seats.iter().any(has_reported_since) || !self.seats.iter().any(is_running)
     }
 }
 
@@ -324,15 +336,15 @@ impl NodeOwners {
     }
 }
 
-/// A maintenance, as the planner sees it.
+/// A zone under maintenance, as the planner sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cordon {
-    /// The zone.
+    /// The zone that may be switched off.
     pub zone: Zone,
     /// Whether its seats are to move to other zones.
     pub drains: bool,
     /// Instances that are kept although they are down.
     pub instances: BTreeSet<NodeId>,
-    /// Spares that return with the zone.
+    /// Number of spares that will return with the zone.
     pub spares: usize,
 }

@@ -1,5 +1,8 @@
-//! Changes of the validators on a chain with owners: a seat passes only to a spare of its owner, and waits for one otherwise. The
-//! number of seats is the owners' decision, so none is added or removed here, and no node is started for one.
+//! Changes of the validators on a chain with owners.
+//!
+//! A seat passes only to a *spare* of its owner, which is a candidate that the owner has endorsed.
+//! If there is none, the seat waits. The owners decide the number of seats, so this module adds and
+//! removes no seat, and starts no node.
 
 use super::{
     observed::{Candidate, CandidateStage, NodeOwners, Observed, Seat},
@@ -12,60 +15,81 @@ pub(super) fn spares<'a>(
     observed: &'a Observed,
     seat: &'a Seat,
 ) -> impl Iterator<Item = &'a Candidate> {
-    let all = observed.candidates.iter();
-    all.filter(move |candidate| observed.may_take(candidate, seat))
+    observed
+        .candidates
+        .iter()
+        .filter(move |candidate| observed.may_take(candidate, seat))
 }
 
-/// Reports the seats whose owner has no spare, and the spares that are still catching up.
-pub(super) fn report(observed: &Observed, owners: &NodeOwners, victims: &[&Seat], plan: &mut Plan) {
-    for (place, seat) in victims.iter().enumerate() {
+/// Reports the outgoing seats whose owner has no spare, and the spares that are still catching up.
+pub(super) fn report(
+    observed: &Observed,
+    owners: &NodeOwners,
+    outgoing: &[&Seat],
+    plan: &mut Plan,
+) {
+    for (index, seat) in outgoing.iter().enumerate() {
         let Some(owner) = owners.by_key.get(&seat.member.public_key) else {
             continue;
         };
-        let is_same = |other: &&&Seat| owners.by_key.get(&other.member.public_key) == Some(owner);
-        let taken = victims[..place].iter().filter(is_same).count();
-        match spares(observed, seat).nth(taken) {
-            None => plan.waiting.push(Waiting::SeatWaits {
+
+        // Each earlier outgoing seat of the same owner uses up one of that owner's spares.
+        let spares_taken = outgoing[..index]
+            .iter()
+            .filter(|earlier| owners.by_key.get(&earlier.member.public_key) == Some(owner))
+            .count();
+        let Some(spare) = spares(observed, seat).nth(spares_taken) else {
+            plan.waiting.push(Waiting::SeatWaits {
                 node: seat.member.node_id.clone(),
                 owner: owner.clone(),
-            }),
-            Some(Candidate {
-                label,
-                stage: CandidateStage::Coming(why),
-                ..
-            }) => plan.waiting.push(Waiting::Candidate {
-                node: label.clone(),
+            });
+            continue;
+        };
+
+        if let CandidateStage::Coming(why) = &spare.stage {
+            plan.waiting.push(Waiting::Candidate {
+                node: spare.label.clone(),
                 why: why.clone(),
-            }),
-            Some(_) => {}
+            });
         }
     }
 }
 
-/// Plans the one change that is due. A seat that waits does not hold up the others.
-pub(super) fn change(observed: &Observed, owners: &NodeOwners, victims: &[&Seat], plan: &mut Plan) {
-    let found = victims.iter().find_map(|seat| {
-        let newcomer = spares(observed, seat).find_map(ready_member)?;
-        Some((*seat, newcomer))
-    });
-    if let Some((seat, newcomer)) = found {
-        let (node, by) = (seat.member.node_id.clone(), newcomer.node_id.clone());
-        let members = swapped(observed, seat, newcomer);
-        propose(observed, members, SeatChange::Replaced { node, by }, plan);
-    } else if (owners.has_revocations || owners.is_unanchored)
-        && observed.voting_lately() >= observed.quorum_now()
-    {
-        plan.actions.push(Action::Propose {
-            members: observed
-                .seats
-                .iter()
-                .map(|seat| seat.member.clone())
-                .collect(),
-            why: if owners.has_revocations {
-                SeatChange::Revocations
-            } else {
-                SeatChange::Anchor
-            },
-        });
+/// Plans at most one record: a replacement, or else a record with the same members that lists the
+/// owners' revocations or anchors this registry's appointment.
+pub(super) fn change(
+    observed: &Observed,
+    owners: &NodeOwners,
+    outgoing: &[&Seat],
+    plan: &mut Plan,
+) {
+    // Skip the seats whose owner has no ready spare, so that they do not hold up the others.
+    for seat in outgoing {
+        if let Some(newcomer) = spares(observed, seat).find_map(ready_member) {
+            let why = SeatChange::Replaced {
+                node: seat.member.node_id.clone(),
+                by: newcomer.node_id.clone(),
+            };
+            propose(observed, swapped(observed, seat, newcomer), why, plan);
+            return;
+        }
+    }
+
+    let why = if owners.has_revocations {
+        SeatChange::Revocations
+    } else if owners.is_unanchored {
+        SeatChange::Anchor
+    } else {
+        return;
+    };
+
+    // The members stay the same, so only the quorum of the current set has to be checked.
+    if observed.voting_lately() >= observed.quorum_now() {
+        let members = observed
+            .seats
+            .iter()
+            .map(|seat| seat.member.clone())
+            .collect();
+        plan.actions.push(Action::Propose { members, why });
     }
 }

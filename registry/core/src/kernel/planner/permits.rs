@@ -1,6 +1,8 @@
 //! The table of permitted actions: which [`Inhibitor`] refuses which [`Operation`].
 //!
-//! The planner asks it before it acts, and readiness before it promises anything, so the two cannot disagree.
+//! The planner consults the table before it acts, and the readiness check before it reports that a
+//! failure would be healed, so the two cannot disagree. An inhibitor is *transient* if it arises in
+//! normal operation and needs no repair, and *lasting* otherwise.
 
 use std::fmt;
 
@@ -20,7 +22,7 @@ use crate::{
 pub enum Operation {
     /// Start a node whose data the runtime has.
     Restart,
-    /// Start a node that has no data yet, or none here.
+    /// Start a node that has no data in this runtime.
     Create,
     /// Add a node for a seat.
     AddValidator,
@@ -58,10 +60,10 @@ pub enum Inhibitor {
     },
     /// `AUTHORITY_COMMAND` does not sign.
     SignerDown {
-        /// Its error.
+        /// The command's error.
         fault: Notice,
     },
-    /// Others start the nodes.
+    /// This registry has no runtime: all nodes are started by hand.
     NoRuntime,
     /// Too few validators have called this process, which may run on a copy of the store.
     Contact {
@@ -75,7 +77,7 @@ pub enum Inhibitor {
         /// The runtime's reason.
         fault: Notice,
     },
-    /// The last nodes that were added never joined.
+    /// The most recently added nodes never joined, so the next is added after a back-off.
     SpawnPause {
         /// End of the back-off.
         #[serde(skip)]
@@ -97,9 +99,10 @@ pub enum Inhibitor {
     Recovering,
     /// The epoch in force has not finalised a block, so any volume may still be needed.
     FirstBlock,
-    /// A zone is reserved, and may go at any moment.
+    /// A zone is under maintenance, and may be switched off at any moment.
     Maintenance,
-    /// The store was restored or adopted, or the archive contradicts the site. The fence provides the code.
+    /// The store was restored or adopted, or the archive contradicts the site. Only restarts are
+    /// permitted. The fence provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
     Unconfirmed(Fence),
@@ -110,23 +113,26 @@ pub enum Inhibitor {
 }
 
 impl Inhibitor {
-    /// Returns whether this inhibitor refuses an operation: the table.
+    /// Returns whether this inhibitor refuses an operation.
     pub fn refuses(&self, operation: Operation) -> bool {
         use Operation::*;
-        let adds = matches!(operation, AddValidator | AddSpare | AddObserver);
-        let removes = matches!(operation, Remove | RemoveFailed | RemoveSurplus);
-        let is = |refused: &[Operation]| refused.contains(&operation);
+        let adds_node = matches!(operation, AddValidator | AddSpare | AddObserver);
+        let removes_node = matches!(operation, Remove | RemoveFailed | RemoveSurplus);
+        let is_one_of = |refused: &[Operation]| refused.contains(&operation);
+
         match self {
             Self::ShutDown | Self::Fenced(_) => true,
             Self::Unconfirmed(_) => operation != Restart,
             Self::RuntimeDown { .. } => operation != Recover,
-            Self::SignerDown { .. } => is(&[ChangeValidators, Rebalance, Recover]),
-            Self::NoRuntime => adds || removes || is(&[Restart, Create, Upgrade]),
-            Self::Contact { .. } => adds || removes || is(&[Create, Rebalance]),
-            Self::CannotHeal { .. } | Self::SpawnPause { .. } => adds,
-            Self::GracePeriod { .. } => is(&[AddValidator, ChangeValidators, Rebalance, Upgrade]),
-            Self::SpareMayReturn { .. } => is(&[AddSpare, Rebalance, RemoveFailed]),
-            Self::Recovering => is(&[
+            Self::SignerDown { .. } => is_one_of(&[ChangeValidators, Rebalance, Recover]),
+            Self::NoRuntime => adds_node || removes_node || is_one_of(&[Restart, Create, Upgrade]),
+            Self::Contact { .. } => adds_node || removes_node || is_one_of(&[Create, Rebalance]),
+            Self::CannotHeal { .. } | Self::SpawnPause { .. } => adds_node,
+            Self::GracePeriod { .. } => {
+                is_one_of(&[AddValidator, ChangeValidators, Rebalance, Upgrade])
+            }
+            Self::SpareMayReturn { .. } => is_one_of(&[AddSpare, Rebalance, RemoveFailed]),
+            Self::Recovering => is_one_of(&[
                 AddSpare,
                 AddObserver,
                 ChangeValidators,
@@ -134,8 +140,8 @@ impl Inhibitor {
                 Upgrade,
                 RemoveSurplus,
             ]),
-            Self::Maintenance => is(&[Rebalance, Upgrade]),
-            Self::FirstBlock => removes || operation == AddObserver,
+            Self::Maintenance => is_one_of(&[Rebalance, Upgrade]),
+            Self::FirstBlock => removes_node || operation == AddObserver,
         }
     }
 
@@ -149,7 +155,7 @@ impl Inhibitor {
         }
     }
 
-    /// Whether the inhibitor is an ordinary part of healing, and ends without a person.
+    /// Returns whether the inhibitor arises in normal operation, and needs no repair to end.
     pub fn is_passing(&self) -> bool {
         matches!(
             self,
@@ -194,14 +200,29 @@ impl fmt::Display for Inhibitor {
 pub struct Permits(Vec<Inhibitor>);
 
 impl Permits {
-    /// Collects the observed inhibitors that have not expired, and those that follow from the rest of the state.
+    /// Collects the observed inhibitors that have not expired, and those that follow from the rest
+    /// of the state.
     pub fn of(desired: &Desired, observed: &Observed, now: Now) -> Self {
-        let mut inhibitors = Vec::from_iter(desired.shutdown.then_some(Inhibitor::ShutDown));
-        inhibitors.extend((!observed.runs_nodes).then_some(Inhibitor::NoRuntime));
-        let holds = |inhibitor: &&Inhibitor| inhibitor.until().is_none_or(|until| now < until);
-        inhibitors.extend(observed.inhibitors.iter().filter(holds).cloned());
-        inhibitors.extend(observed.recovering.as_ref().map(|_| Inhibitor::Recovering));
-        inhibitors.extend(observed.cordon.as_ref().map(|_| Inhibitor::Maintenance));
+        let mut inhibitors = Vec::new();
+        if desired.shutdown {
+            inhibitors.push(Inhibitor::ShutDown);
+        }
+        if !observed.runs_nodes {
+            inhibitors.push(Inhibitor::NoRuntime);
+        }
+
+        let is_unexpired =
+            |inhibitor: &&Inhibitor| inhibitor.until().is_none_or(|expires_at| now < expires_at);
+        inhibitors.extend(observed.inhibitors.iter().filter(is_unexpired).cloned());
+
+        if observed.recovering.is_some() {
+            inhibitors.push(Inhibitor::Recovering);
+        }
+        if observed.cordon.is_some() {
+            inhibitors.push(Inhibitor::Maintenance);
+        }
+
+        // Isolation is reported as the fence only if no other fence applies.
         let mut permits = Self(inhibitors);
         if permits.fence().is_none() && observed.is_isolated(now) {
             permits.0.push(Inhibitor::Fenced(Fence::CutOff));
@@ -214,7 +235,7 @@ impl Permits {
         &self.0
     }
 
-    /// Returns why the registry must leave the validators alone, if it must.
+    /// Returns the reason why the registry must not change the validators at all, if there is one.
     pub fn fence(&self) -> Option<&Fence> {
         self.0.iter().find_map(|inhibitor| match inhibitor {
             Inhibitor::Unconfirmed(fence) | Inhibitor::Fenced(fence) => Some(fence),
@@ -222,22 +243,21 @@ impl Permits {
         })
     }
 
-    /// Returns why an operation is refused; a lasting reason before a passing one.
+    /// Returns an inhibitor that refuses an operation, preferring a lasting one to a transient one.
     pub fn refusal(&self, operation: Operation) -> Option<&Inhibitor> {
-        let refusing = self
-            .0
+        self.0
             .iter()
-            .filter(|inhibitor| inhibitor.refuses(operation));
-        refusing.min_by_key(|inhibitor| inhibitor.is_passing())
+            .filter(|inhibitor| inhibitor.refuses(operation))
+            .min_by_key(|inhibitor| inhibitor.is_passing())
     }
 
-    /// Returns why an operation will still be refused once the passing inhibitors have ended.
+    /// Returns why an operation will still be refused once the transient inhibitors have ended.
     pub fn lasting_refusal(&self, operation: Operation) -> Option<&Inhibitor> {
         self.refusal(operation)
             .filter(|inhibitor| !inhibitor.is_passing())
     }
 
-    /// Whether an operation is permitted now.
+    /// Returns whether an operation is permitted now.
     pub fn allows(&self, operation: Operation) -> bool {
         self.refusal(operation).is_none()
     }

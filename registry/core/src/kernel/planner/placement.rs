@@ -1,8 +1,11 @@
-//! Where validators are placed: fewest validators first, and at most as many in a zone as may fail, where there are enough
-//! zones. A replacement belongs in the zone that lost a validator, unless nothing is heard of that zone.
+//! Chooses the zones of validators, so that the loss of one zone does not cost the quorum.
 //!
-//! Placement is a preference. It never delays a replacement, and only a spare displaces a validator that votes
-//! (`features::scaling::spares`).
+//! A new validator goes to the zone with the fewest. If there are enough zones, none holds more
+//! validators than may fail at once. A replacement goes to the zone that lost a validator, unless
+//! that whole zone is silent.
+//!
+//! Placement is only a preference. It never delays a replacement, and only a spare displaces a
+//! validator that votes (`features::scaling::spares`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,41 +14,47 @@ use axolotl_common::{NodeId, QuorumRule, Zone};
 use super::observed::{Candidate, CandidateStage, Observed, Seat, ValidatorCondition};
 use crate::types::{instance::InstanceOrigin, reason::Reason};
 
-/// Nodes of one zone.
+/// Counts the nodes of one zone.
 #[derive(Clone, Copy, Debug, Default)]
-struct Tally {
+struct ZoneTally {
     /// Validators that keep their seat.
     stays: usize,
-    /// Validators that lose it.
+    /// Validators that lose their seat.
     lost: usize,
-    /// Those of them of which nothing is heard.
+    /// Validators that lose their seat because they have stopped sending heartbeats.
     silent: usize,
-    /// Nodes that may become validators.
+    /// Nodes that are expected to take a seat.
     coming: usize,
 }
 
-/// How good a place is: the least is the best.
+/// How suitable a zone is for one more validator. The lowest rank is the best, and the fields are
+/// compared in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rank {
+    /// Whether every node of the zone has gone silent, so that the whole zone may be down.
     is_silent: bool,
+    /// Whether the zone already holds as many validators as may fail at once.
     is_full: bool,
+    /// Whether the zone has a successor for every validator that it loses.
     lacks_none: bool,
+    /// Validators that stay in the zone, plus the nodes that are expected to take a seat there.
     nodes: usize,
 }
 
-/// The zones of the validators.
+/// How the validators are distributed over the zones.
 #[derive(Clone, Debug)]
 pub struct Occupancy<'a> {
-    zones: BTreeMap<Option<&'a Zone>, Tally>,
+    /// The key `None` collects the nodes whose zone is unknown.
+    zones: BTreeMap<Option<&'a Zone>, ZoneTally>,
     /// Validators that may fail at the same time.
     most: usize,
 }
 
 impl<'a> Occupancy<'a> {
-    /// Returns the zones of these validators, of which there are to be `wanted`.
-    pub fn of(seats: &'a [Seat], rule: QuorumRule, wanted: usize) -> Self {
-        let n = seats.len().max(wanted);
-        let mut zones = BTreeMap::<Option<&Zone>, Tally>::new();
+    /// Counts the validators in each zone. The tolerated failures are those of the current set, or
+    /// of a set of `desired_validators` if that is larger.
+    pub fn of(seats: &'a [Seat], rule: QuorumRule, desired_validators: usize) -> Self {
+        let mut zones = BTreeMap::<Option<&Zone>, ZoneTally>::new();
         for seat in seats {
             let tally = zones.entry(seat.zone.as_ref()).or_default();
             match &seat.condition {
@@ -57,76 +66,96 @@ impl<'a> Occupancy<'a> {
                 ValidatorCondition::Live | ValidatorCondition::Waiting { .. } => tally.stays += 1,
             }
         }
+
+        let set_size = seats.len().max(desired_validators);
         Self {
             zones,
-            most: n - rule.quorum(n),
+            most: set_size - rule.quorum(set_size),
         }
     }
 
-    /// Returns the validators in a zone that keep their seat.
+    /// Returns how many validators in a zone keep their seat.
     pub fn staying(&self, zone: Option<&Zone>) -> usize {
         self.zones.get(&zone).map_or(0, |tally| tally.stays)
     }
 
-    /// Whether one zone holds more validators than may fail, and would still hold no fewer than another zone after it gave a
-    /// seat to that one.
+    /// Returns whether it helps to move a seat between two zones: `from` holds more validators than
+    /// may fail, and would still hold at least as many as `to` after the move.
     pub fn is_relieved(&self, from: &Zone, to: &Zone) -> bool {
-        let held = self.staying(Some(from));
-        held > self.most && held > self.staying(Some(to)) + 1
+        let in_source = self.staying(Some(from));
+        let in_destination = self.staying(Some(to));
+        in_source > self.most && in_source > in_destination + 1
     }
 
-    /// Returns how good a place a zone is for one more validator.
+    /// Returns how suitable a zone is for one more validator.
     pub fn rank(&self, zone: Option<&Zone>) -> Rank {
         let tally = self.zones.get(&zone).copied().unwrap_or_default();
-        let nodes = tally.stays + tally.coming;
+        let expected_validators = tally.stays + tally.coming;
         Rank {
-            is_silent: nodes == 0 && tally.lost > 0 && tally.silent == tally.lost,
-            is_full: nodes >= self.most,
+            is_silent: expected_validators == 0 && tally.lost > 0 && tally.silent == tally.lost,
+            is_full: expected_validators >= self.most,
             lacks_none: tally.lost <= tally.coming,
-            nodes,
+            nodes: expected_validators,
         }
     }
 }
 
-/// Sorts candidates into the order in which they are used: those that have caught up first, then those in the best zone,
-/// then those that are never removed, then by number. Each counts as seated for the ones behind it, so that any number of the
-/// first is spread over the zones. There are to be `wanted` validators.
-pub fn sort(candidates: &mut [Candidate], seats: &[Seat], rule: QuorumRule, wanted: usize) {
-    let zones: BTreeSet<Zone> = candidates.iter().filter_map(|c| c.zone.clone()).collect();
-    let mut occupancy = Occupancy::of(seats, rule, wanted);
-    for next in 0..candidates.len() {
-        candidates[next..].select_nth_unstable_by_key(0, |candidate| {
-            let given = |(_, origin): &(NodeId, InstanceOrigin)| *origin == InstanceOrigin::Given;
-            let kept = candidate.instance.as_ref().is_none_or(given);
-            let rank = occupancy.rank(candidate.zone.as_ref());
-            (
-                candidate.stage != CandidateStage::Ready,
-                rank,
-                !kept,
-                candidate.number,
-            )
+/// Sorts candidates into the order in which they are used: first those that have caught up, then
+/// those in the best zone, then those that the registry cannot remove, and finally by number.
+///
+/// Each candidate counts as seated when the ones behind it are ranked, so that every prefix of the
+/// list is spread over the zones.
+pub fn sort(
+    candidates: &mut [Candidate],
+    seats: &[Seat],
+    rule: QuorumRule,
+    desired_validators: usize,
+) {
+    // The occupancy borrows its zones, and cannot borrow them from the slice that is being sorted.
+    let candidate_zones: BTreeSet<Zone> = candidates
+        .iter()
+        .filter_map(|candidate| candidate.zone.clone())
+        .collect();
+    let mut occupancy = Occupancy::of(seats, rule, desired_validators);
+    let is_created_by_registry =
+        |(_, origin): &(NodeId, InstanceOrigin)| *origin == InstanceOrigin::Registry;
+
+    // This is a selection sort, because each choice changes the ranks of the zones.
+    for index in 0..candidates.len() {
+        candidates[index..].select_nth_unstable_by_key(0, |candidate| {
+            let is_not_ready = candidate.stage != CandidateStage::Ready;
+            let zone_rank = occupancy.rank(candidate.zone.as_ref());
+            let is_removable = candidate
+                .instance
+                .as_ref()
+                .is_some_and(is_created_by_registry);
+            (is_not_ready, zone_rank, is_removable, candidate.number)
         });
-        let zone = candidates[next].zone.as_ref();
-        let zone = zone.and_then(|zone| zones.get(zone));
-        occupancy.zones.entry(zone).or_default().coming += 1;
+
+        let chosen_zone = candidates[index]
+            .zone
+            .as_ref()
+            .and_then(|zone| candidate_zones.get(zone));
+        occupancy.zones.entry(chosen_zone).or_default().coming += 1;
     }
 }
 
-/// Returns the zones for one more node, the best first. Nodes on their way count as if they had a seat.
+/// Returns `zones` in the order of preference for one more node. `incoming_zones` has the zone of
+/// each node that is expected to take a seat, and such a node counts as if it had one.
 pub fn order(
     observed: &Observed,
-    wanted: usize,
-    on_their_way: &[Option<Zone>],
+    desired_validators: usize,
+    incoming_zones: &[Option<Zone>],
     zones: &BTreeSet<Zone>,
 ) -> Vec<Zone> {
-    let mut occupancy = Occupancy::of(&observed.seats, observed.quorum, wanted);
-    for zone in on_their_way {
-        let tally = occupancy.zones.entry(zone.as_ref()).or_default();
-        tally.coming += 1;
+    let mut occupancy = Occupancy::of(&observed.seats, observed.quorum, desired_validators);
+    for zone in incoming_zones {
+        occupancy.zones.entry(zone.as_ref()).or_default().coming += 1;
     }
-    let mut order: Vec<Zone> = zones.iter().cloned().collect();
-    order.sort_by_key(|zone| occupancy.rank(Some(zone)));
-    order
+
+    let mut ranked_zones: Vec<Zone> = zones.iter().cloned().collect();
+    ranked_zones.sort_by_key(|zone| occupancy.rank(Some(zone)));
+    ranked_zones
 }
 
 #[cfg(test)]

@@ -1,27 +1,43 @@
-//! How many nodes without a seat are needed.
+//! Counts the seats that have to be filled with candidates.
+
+use axolotl_common::PublicKey;
 
 use super::{cordon, desired::Desired, is_victim, observed::Observed};
 
-/// Returns how many seats are to be given to nodes that have none. Leaving seats beyond the desired number
-/// are not filled, unless a lost quorum is being recovered: then the new set is as large as the old one.
-pub(crate) fn newcomers(desired: &Desired, observed: &Observed, victims: usize) -> usize {
-    let n = observed.seats.len();
-    let wanted = match observed.recovering {
-        Some(_) => desired.validators.max(n),
-        None => desired.validators,
+/// Returns how many candidates are needed to reach the desired number of validators if
+/// `outgoing_count` validators lose their seat, and to move seats out of a cordoned zone.
+pub(crate) fn newcomers(desired: &Desired, observed: &Observed, outgoing_count: usize) -> usize {
+    let current_size = observed.seats.len();
+
+    // Outgoing seats beyond the desired number are normally not filled. But a recovery must fill
+    // them, because its set is as large as the one that was lost.
+    let target_size = if observed.recovering.is_some() {
+        desired.validators.max(current_size)
+    } else {
+        desired.validators
     };
-    (victims + wanted).saturating_sub(n) + cordon::moves(observed)
+
+    (outgoing_count + target_size).saturating_sub(current_size) + cordon::moves(observed)
 }
 
-/// Returns how many seats of the record on which survivors are locked have no survivor in them. A recovery must fill them all,
-/// also those that the record adds or takes from a survivor.
+/// Returns how many seats have no survivor in the epoch record on which survivors are locked.
+///
+/// A recovery continues from that record and must fill all these seats, including those that the
+/// record adds or takes from a survivor.
 pub(crate) fn of_locked_record(observed: &Observed) -> usize {
-    let survivors = || observed.seats.iter().filter(|seat| !is_victim(seat));
-    let locked = observed
-        .recovering
+    let Some(recovery) = &observed.recovering else {
+        return 0;
+    };
+
+    let is_survivor = |key: &PublicKey| {
+        observed
+            .seats
+            .iter()
+            .any(|seat| !is_victim(seat) && seat.member.public_key == *key)
+    };
+    recovery
+        .locked
         .iter()
-        .flat_map(|recovering| &recovering.locked);
-    locked
-        .filter(|key| survivors().all(|seat| seat.member.public_key != **key))
+        .filter(|key| !is_survivor(key))
         .count()
 }

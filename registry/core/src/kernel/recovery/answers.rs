@@ -1,4 +1,7 @@
-//! Nodes' answers since the start of this process.
+//! Checks and remembers what nodes have answered to directives since this process started.
+//!
+//! Any node may lie. Statements and records are verified before they are kept, and a faulty part of
+//! an answer is ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,28 +21,29 @@ use super::{
 };
 use crate::{Now, mutant, types::recovery_state::DurableRecoveryState};
 
-/// The last answer of one node to each question.
+/// What one node has answered, merged over all its answers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Said {
-    /// The newest start that the node has met.
+    /// The newest registry start that the node has accepted.
     pub(super) met: Option<RegistryStart>,
-    /// Generation of the authority under which the node met it.
+    /// Generation of the authority key under which the node accepted that start.
     pub(super) generation: u64,
-    /// The highest ballot that the node answered.
+    /// The highest ballot that the node has answered. The node rejects lower ones.
     pub(super) promised: Option<Ballot>,
-    /// The node is sealed up to this epoch.
+    /// The highest epoch that the node has sealed.
     pub(super) sealed: Option<Epoch>,
-    /// Number of the draft that the node has staged.
+    /// Epoch number of the draft that the node has staged.
     pub(super) staged_number: Option<Epoch>,
-    /// That draft, if the node was known as a validator when it answered.
+    /// The draft itself, kept only if a record named the node as a validator when it answered.
     pub(super) staged: Option<StagedDraft>,
-    /// The statement that the node would make, and when it reported that.
+    /// When the node last previewed its statement, and that preview.
     pub(super) survey: Option<(Now, SealPreview)>,
-    /// Where the node stood at its last survey or statement.
+    /// The node's head and lock, from its last preview or statement.
     pub(super) position: Option<Position>,
     /// Number of a record that the node reports, and that this store can neither find nor verify.
     pub(super) unverified: Option<Epoch>,
-    /// Number of a reported record whose signer unknown owners may have appointed.
+    /// Number of a reported record whose signer may have been appointed by owners that this store
+    /// does not know.
     pub(super) of_other_owners: Option<Epoch>,
     /// Why the node did not carry out the last directive.
     pub(super) refusal: Option<Notice>,
@@ -48,22 +52,23 @@ pub(super) struct Said {
 /// A fault in a node's answer. The faulty part is ignored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AnswerFault {
-    /// The acknowledgement is of another node.
+    /// The acknowledgement names another node than the sender.
     #[error("the acknowledgement belongs to another node")]
     ForeignAcknowledgement,
-    /// The statement is of another node.
+    /// The statement names another node than the sender.
     #[error("the statement belongs to another node")]
     ForeignStatement,
-    /// Neither a certificate nor a record of this authority makes its last block final.
+    /// Neither a certificate nor a record in the store makes the statement's head final.
     #[error("it does not prove that its last block is final")]
     NotFinal,
-    /// No record could have a number above the sealed epoch; nodes refuse to seal so far ahead.
+    /// The sealed epoch is so high that no record could have a number above it. Honest nodes refuse
+    /// to seal so far ahead.
     #[error("it claims a seal too far above the current epoch")]
     SealJump,
     /// The statement is invalid.
     #[error(transparent)]
     Statement(#[from] StatementError),
-    /// The record is not signed by this authority.
+    /// The reported record is not signed by an authority of this chain.
     #[error("record {epoch} is not signed by this authority")]
     Authority {
         /// Epoch of the record.
@@ -85,21 +90,21 @@ impl AnswerFault {
     }
 }
 
-/// Answers of all nodes.
+/// The answers of all nodes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Answers {
     said: BTreeMap<PublicKey, Said>,
-    /// Statements that are not durable yet.
+    /// Verified statements that are not durable yet, by author.
     unsaved: BTreeMap<PublicKey, SignedStatement>,
-    /// The acknowledgement of each node's newest ballot.
+    /// The last acknowledgement of each node. Its signature is verified when it is counted.
     acknowledged: BTreeMap<PublicKey, Acknowledgement>,
-    /// The newest record that the store lacks.
+    /// The newest verified record that a node reported and the store lacks.
     learned: Option<SignedRecord>,
 }
 
 impl Answers {
-    /// Handles an answer of `key`, whose signature on the request is valid. The claims are checked, and
-    /// invalid ones are ignored. Returns the faults, for the log.
+    /// Checks a node's answer and keeps its valid parts. Returns the faults, for the log. The
+    /// caller must have verified that `key` signed the request.
     pub(super) fn take(
         &mut self,
         epochs: &Epochs<'_>,
@@ -109,63 +114,81 @@ impl Answers {
         now: Now,
     ) -> Vec<AnswerFault> {
         let mut faults = Vec::new();
-        // Only a validator's report is worth the time that a padded record takes to check.
-        let record = answer
-            .record
-            .filter(|record| !is_oversized(record) || is_member(epochs, &key));
-        let of_other_owners = record
-            .as_ref()
-            .filter(|signed| may_have_other_owners(epochs, signed))
-            .map(|signed| signed.record.number);
-        let unverified = record.and_then(|record| self.learn(epochs, *record, &mut faults));
-        // A member of a record that the store still lacks counts from the answer that brings the record.
-        let is_named = self.unstored(epochs).any(|signed| {
-            let mut members = signed.record.members.iter();
-            members.any(|member| member.public_key == key)
-        });
+
+        // An oversized record is slow to check, so it is examined only if a validator reports it.
+        let mut epoch_of_unknown_owners = None;
+        let mut unverified_epoch = None;
+        if let Some(signed) = answer.record
+            && (!is_oversized(&signed) || is_in_any_set(epochs, &key))
+        {
+            if may_have_unknown_owners(epochs, &signed) {
+                epoch_of_unknown_owners = Some(signed.record.number);
+            }
+            unverified_epoch = self.examine_record(epochs, *signed, &mut faults);
+        }
+
+        // A member of a record that the store still lacks also counts as a validator. That includes
+        // the record in this very answer, which is why the record was examined first.
+        let is_in_unstored_record = self
+            .unstored_records(epochs)
+            .flat_map(|signed| &signed.record.members)
+            .any(|member| member.public_key == key);
+
         if let Some(acknowledgement) = answer.acknowledgement {
-            if acknowledgement.member == key
-                && (self.acknowledged.contains_key(&key) || self.acknowledged.len() < MAX_ANSWERING)
-            {
+            let has_room =
+                self.acknowledged.contains_key(&key) || self.acknowledged.len() < MAX_ANSWERING;
+            if acknowledgement.member == key && has_room {
                 self.acknowledged.insert(key, acknowledgement);
             } else {
                 faults.push(AnswerFault::ForeignAcknowledgement);
             }
         }
+
         if !self.said.contains_key(&key) && self.said.len() >= MAX_ANSWERING {
             return faults;
         }
-        let said = self.said.entry(key).or_default();
-        // A node that becomes a member later has met this start as a learner.
-        said.met = answer.newest_registry_start.or(said.met);
-        said.generation = said.generation.max(answer.generation);
-        said.promised = said.promised.max(answer.promised);
-        said.sealed = said.sealed.max(answer.sealed);
-        said.unverified = said.unverified.max(unverified);
-        said.of_other_owners = said.of_other_owners.max(of_other_owners);
-        said.refusal = refusal;
-        let number = answer.staged.as_ref().map(|staged| staged.draft.number);
-        said.staged_number = number.or(said.staged_number);
-        if !is_named && !is_member(epochs, &key) {
+
+        // These small fields are kept for learners too. When a learner gets a seat, the registry
+        // must already know that it has accepted this start.
+        let node = self.said.entry(key).or_default();
+        node.met = answer.newest_registry_start.or(node.met);
+        node.generation = node.generation.max(answer.generation);
+        node.promised = node.promised.max(answer.promised);
+        node.sealed = node.sealed.max(answer.sealed);
+        node.unverified = node.unverified.max(unverified_epoch);
+        node.of_other_owners = node.of_other_owners.max(epoch_of_unknown_owners);
+        node.refusal = refusal;
+        if let Some(staged) = &answer.staged {
+            node.staged_number = Some(staged.draft.number);
+        }
+
+        // Drafts, previews and statements are kept only for validators.
+        if !is_in_unstored_record && !is_in_any_set(epochs, &key) {
             return faults;
         }
-        said.staged = answer.staged.or_else(|| said.staged.take());
-        let mut locked = answer.locked;
-        if let Some(survey) = answer.seal_preview {
-            match checked(epochs, &survey.statement, key) {
+        if let Some(staged) = answer.staged {
+            node.staged = Some(staged);
+        }
+
+        let mut locked_record = answer.locked;
+        if let Some(preview) = answer.seal_preview {
+            match check_statement(epochs, &preview.statement, key) {
                 Ok(()) => {
-                    said.position = Some(epochs.position(&survey.statement, locked.take()));
-                    said.survey = Some((now, *survey));
+                    node.position = Some(epochs.position(&preview.statement, locked_record.take()));
+                    node.survey = Some((now, *preview));
                 }
                 Err(fault) => faults.push(fault),
             }
         }
+
         if let Some(signed) = answer.statement {
-            let signature = signed.check(&epochs.chain, epochs.sets);
-            let held = signature.map_err(AnswerFault::from);
-            match held.and_then(|()| checked(epochs, &signed.statement, key)) {
+            let validity = signed
+                .check(&epochs.chain, epochs.sets)
+                .map_err(AnswerFault::from)
+                .and_then(|()| check_statement(epochs, &signed.statement, key));
+            match validity {
                 Ok(()) => {
-                    said.position = Some(epochs.position(&signed.statement, locked));
+                    node.position = Some(epochs.position(&signed.statement, locked_record));
                     self.unsaved.insert(key, *signed);
                 }
                 Err(fault) => faults.push(fault),
@@ -174,57 +197,66 @@ impl Answers {
         faults
     }
 
-    /// Returns the records that may be on their way into the store: the learned one, and those in the locks of validators.
-    fn unstored(&self, epochs: &Epochs<'_>) -> impl Iterator<Item = &SignedRecord> {
-        let members = epochs
+    /// Returns the records that may be about to enter the store: those in the blocks on which
+    /// validators are locked, and the verified record that a node reported.
+    fn unstored_records(&self, epochs: &Epochs<'_>) -> impl Iterator<Item = &SignedRecord> {
+        let locked_records = epochs
             .governing()
             .into_iter()
-            .flat_map(ValidatorSet::members);
-        let positions = members.filter_map(|member| self.of(&member.public_key)?.position.as_ref());
-        let locked = positions.filter_map(|position| position.locked.as_deref());
-        locked.chain(&self.learned)
+            .flat_map(ValidatorSet::members)
+            .filter_map(|member| self.of(&member.public_key)?.position.as_ref())
+            .filter_map(|position| position.locked.as_deref());
+        locked_records.chain(&self.learned)
     }
 
-    /// Forgets nodes that are not on record any more.
+    /// Forgets the answers of all nodes for which `keep` returns false.
     pub(super) fn retain(&mut self, keep: impl Fn(&PublicKey) -> bool) {
         self.said.retain(|key, _| keep(key));
         self.unsaved.retain(|key, _| keep(key));
         self.acknowledged.retain(|key, _| keep(key));
     }
 
-    /// Keeps a reported record that the store lacks. Returns its number instead if the store cannot verify it.
-    fn learn(
+    /// Keeps a reported record if the store lacks it and can verify it. Returns the record's number
+    /// if an authority has signed it, but the store cannot verify it.
+    fn examine_record(
         &mut self,
         epochs: &Epochs<'_>,
         signed: SignedRecord,
         faults: &mut Vec<AnswerFault>,
     ) -> Option<Epoch> {
         let number = signed.record.number;
-        if number <= epochs.in_force || epochs.set_of(signed.record.hash(&epochs.chain)).is_some() {
+        if number <= epochs.in_force || is_in_store(epochs, &signed) {
             return None;
         }
-        if epochs
+
+        let signer = epochs
             .authorities
-            .signer_among(&epochs.chain, epochs.sets, &signed)
-            .is_none()
-        {
-            if !may_have_other_owners(epochs, &signed) {
+            .signer_among(&epochs.chain, epochs.sets, &signed);
+        if signer.is_none() {
+            // The node is not at fault if unknown owners may have appointed the signer.
+            if !may_have_unknown_owners(epochs, &signed) {
                 faults.push(AnswerFault::Authority { epoch: number });
             }
             return None;
         }
-        if epochs.sets.contains_key(&number) || !(epochs.proves(&signed) || mutant!(ReportBelieved))
-        {
+
+        let is_number_taken = epochs.sets.contains_key(&number);
+        if is_number_taken || !(epochs.proves(&signed) || mutant!(ReportBelieved)) {
             return Some(number);
         }
-        let kept = self.learned.as_ref().map(|kept| kept.record.number);
-        if kept < Some(number) {
+
+        let is_newest = self
+            .learned
+            .as_ref()
+            .is_none_or(|earlier| earlier.record.number < number);
+        if is_newest {
             self.learned = Some(signed);
         }
         None
     }
 
-    /// Returns the number of a record above the epoch in force that a node reports and the store cannot verify.
+    /// Returns the number of a record above the epoch in force that the node reports, and that the
+    /// store cannot verify.
     pub(super) fn unverified(&self, key: &PublicKey, in_force: Epoch) -> Option<Epoch> {
         self.of(key)?.unverified.filter(|number| *number > in_force)
     }
@@ -232,152 +264,180 @@ impl Answers {
     /// Returns the planned record in the block that a recovery with these validators would adopt.
     pub(super) fn locked<'k>(
         &self,
-        keys: impl Iterator<Item = &'k PublicKey>,
+        validators: impl Iterator<Item = &'k PublicKey>,
     ) -> Option<&SignedRecord> {
-        let positions = keys.filter_map(|key| self.of(key)?.position.as_ref());
-        let highest = positions.max_by_key(|position| (position.rank, position.locked.is_some()));
-        highest?.locked.as_deref()
+        // Among validators with the same head and lock, prefer one that has sent the record.
+        let highest_position = validators
+            .filter_map(|key| self.of(key)?.position.as_ref())
+            .max_by_key(|position| (position.rank, position.locked.is_some()))?;
+        highest_position.locked.as_deref()
     }
 
-    /// Returns a record that the store lacks.
+    /// Removes the verified record that a node reported, and returns it if the store still has no
+    /// record with its number.
     pub(super) fn learned(&mut self, epochs: &Epochs<'_>) -> Option<SignedRecord> {
-        let learned = self.learned.take()?;
-        (!epochs.sets.contains_key(&learned.record.number)).then_some(learned)
+        let signed = self.learned.take()?;
+        (!epochs.sets.contains_key(&signed.record.number)).then_some(signed)
     }
 
-    /// Returns a statement that is not durable yet and adds something new.
-    pub(super) fn unsaved(&mut self, memory: &DurableRecoveryState) -> Option<SignedStatement> {
+    /// Removes and returns the next statement that must be stored. Drops those already stored.
+    pub(super) fn unsaved(&mut self, durable: &DurableRecoveryState) -> Option<SignedStatement> {
         while let Some((key, signed)) = self.unsaved.pop_first() {
-            if memory.statements.get(&key) != Some(&signed) {
+            if durable.statements.get(&key) != Some(&signed) {
                 return Some(signed);
             }
         }
         None
     }
 
+    /// Returns what a node has answered.
     pub(super) fn of(&self, key: &PublicKey) -> Option<&Said> {
         self.said.get(key)
     }
 
+    /// Returns a node's last acknowledgement, which is not verified yet.
     pub(super) fn acknowledgement(&self, key: &PublicKey) -> Option<&Acknowledgement> {
         self.acknowledged.get(key)
     }
 
-    /// Whether a member is known to be sealed in `epoch`.
+    /// Returns whether a node has sealed `epoch`, by its answers or by its stored statement.
     pub(super) fn is_sealed(
         &self,
-        memory: &DurableRecoveryState,
+        durable: &DurableRecoveryState,
         key: &PublicKey,
         epoch: Epoch,
     ) -> bool {
-        let by_word = self.of(key).and_then(|said| said.sealed);
-        let stated = memory.statements.get(key).map(|s| s.statement.sealed);
-        by_word >= Some(epoch) || stated >= Some(epoch)
+        let answered_seal = self.of(key).and_then(|node| node.sealed);
+        let stored_statement = durable.statements.get(key);
+        let stored_seal = stored_statement.map(|signed| signed.statement.sealed);
+        answered_seal >= Some(epoch) || stored_seal >= Some(epoch)
     }
 
-    /// Returns the members of `set` that have met `start`.
+    /// Returns the members of `set` that have accepted `start`.
     pub(super) fn met(&self, set: &ValidatorSet, start: RegistryStart) -> BTreeSet<PublicKey> {
-        let keys = set.members().iter().map(|member| member.public_key);
-        keys.filter(|key| self.of(key).is_some_and(|said| said.met == Some(start)))
+        set.members()
+            .iter()
+            .map(|member| member.public_key)
+            .filter(|key| self.of(key).is_some_and(|node| node.met == Some(start)))
             .collect()
     }
 
-    /// Returns a member of `set` that answered a ballot unknown to the store.
+    /// Returns a member of `set` that has answered a ballot unknown to the store, and that ballot.
     pub(super) fn foreign_ballot(
         &self,
-        memory: &DurableRecoveryState,
+        durable: &DurableRecoveryState,
         set: &ValidatorSet,
     ) -> Option<(NodeId, Ballot)> {
         set.members().iter().find_map(|member| {
             let ballot = self.of(&member.public_key)?.promised?;
-            (!memory.ledger.knows(&ballot)).then(|| (member.node_id.clone(), ballot))
+            (!durable.ledger.knows(&ballot)).then(|| (member.node_id.clone(), ballot))
         })
     }
 
-    /// Returns the members of `set` that have met a registry start that is not in the store's list.
+    /// Returns the members of `set` that refuse this registry because they have accepted a start
+    /// that the store does not list, each with that start.
     pub(super) fn refusing<'a>(
         &'a self,
-        memory: &'a DurableRecoveryState,
+        durable: &'a DurableRecoveryState,
         set: &'a ValidatorSet,
     ) -> impl Iterator<Item = (&'a NodeId, RegistryStart)> {
         set.members().iter().filter_map(|member| {
-            let met = self.of(&member.public_key)?.met?;
-            (!memory.starts.contains(&met)).then_some((&member.node_id, met))
+            let accepted_start = self.of(&member.public_key)?.met?;
+            (!durable.starts.contains(&accepted_start)).then_some((&member.node_id, accepted_start))
         })
     }
 
-    /// Returns the starts and ballots that a validator has met or answered.
+    /// Returns the starts that validators have accepted and the ballots that they have answered.
+    /// The starts include those of the ballots.
     pub(super) fn heard_of(
         &self,
         epochs: &Epochs<'_>,
     ) -> (BTreeSet<RegistryStart>, BTreeSet<Ballot>) {
-        let said = || {
-            let said = self.said.iter();
-            let members = said.filter(|(key, _)| is_member(epochs, key));
-            members.map(|(_, said)| said)
-        };
-        let ballots: BTreeSet<Ballot> = said().filter_map(|said| said.promised).collect();
-        let met = said().filter_map(|said| said.met);
-        let starts = met.chain(ballots.iter().map(|ballot| ballot.start));
-        (starts.collect(), ballots)
+        let mut starts = BTreeSet::new();
+        let mut ballots = BTreeSet::new();
+        for (key, node) in &self.said {
+            if !is_in_any_set(epochs, key) {
+                continue;
+            }
+            starts.extend(node.met);
+            if let Some(ballot) = node.promised {
+                starts.insert(ballot.start);
+                ballots.insert(ballot);
+            }
+        }
+        (starts, ballots)
     }
 
-    /// Returns the handover of the valid draft with the highest adopted block, among those that the given nodes have staged.
+    /// Finds the valid draft with the highest base among those that the selected nodes have staged.
+    /// Returns its handover, if that adopts a locked block.
     pub(super) fn staged_block(
         &self,
-        counts: impl Fn(&PublicKey) -> bool,
-        holds: impl Fn(&EpochRecord) -> bool,
+        is_selected: impl Fn(&PublicKey) -> bool,
+        is_valid: impl Fn(&EpochRecord) -> bool,
     ) -> Option<&Handover> {
-        let staged = self
+        let highest = self
             .said
             .iter()
-            .filter(|(key, _)| counts(key))
-            .filter_map(|(_, said)| said.staged.as_ref());
-        let highest = staged
-            .filter(|staged| holds(&staged.draft))
+            .filter(|(key, _)| is_selected(key))
+            .filter_map(|(_, node)| node.staged.as_ref())
+            .filter(|staged| is_valid(&staged.draft))
             .max_by_key(|staged| (staged.draft.base_height, staged.ballot))?;
-        highest
-            .draft
-            .handover
-            .as_deref()
-            .filter(|handover| handover.adopted)
+
+        let handover = highest.draft.handover.as_deref()?;
+        handover.adopted.then_some(handover)
     }
 
-    /// Returns the valid draft that was staged under the highest ballot. Only drafts of members are kept.
+    /// Returns the valid draft that a validator has staged under the highest ballot.
     pub(super) fn highest_staged(
         &self,
-        holds: impl Fn(&EpochRecord) -> bool,
+        is_valid: impl Fn(&EpochRecord) -> bool,
     ) -> Option<&StagedDraft> {
-        let staged = self.said.values().filter_map(|said| said.staged.as_ref());
-        staged
-            .filter(|staged| holds(&staged.draft))
+        self.said
+            .values()
+            .filter_map(|node| node.staged.as_ref())
+            .filter(|staged| is_valid(&staged.draft))
             .max_by_key(|staged| staged.ballot)
     }
 }
 
-fn may_have_other_owners(epochs: &Epochs<'_>, signed: &SignedRecord) -> bool {
-    epochs.set_of(signed.record.hash(&epochs.chain)).is_none()
+fn is_in_store(epochs: &Epochs<'_>, signed: &SignedRecord) -> bool {
+    epochs.set_of(signed.record.hash(&epochs.chain)).is_some()
+}
+
+/// Returns whether the store lacks this record, and may not know the owners who appointed its
+/// signer.
+fn may_have_unknown_owners(epochs: &Epochs<'_>, signed: &SignedRecord) -> bool {
+    !is_in_store(epochs, signed)
         && epochs
             .governing()
             .is_some_and(|set| set.ownership().is_some() && signed.may_have_other_owners(set))
 }
 
-fn is_member(epochs: &Epochs<'_>, key: &PublicKey) -> bool {
+/// Returns whether any record in the store names this key as a validator.
+fn is_in_any_set(epochs: &Epochs<'_>, key: &PublicKey) -> bool {
     epochs.sets.values().rev().any(|set| set.contains(key))
 }
 
-fn checked(epochs: &Epochs<'_>, statement: &Statement, key: PublicKey) -> Result<(), AnswerFault> {
-    if statement.author != key {
+/// Checks the content of a statement or a preview that `sender` has sent.
+fn check_statement(
+    epochs: &Epochs<'_>,
+    statement: &Statement,
+    sender: PublicKey,
+) -> Result<(), AnswerFault> {
+    if statement.author != sender {
         return Err(AnswerFault::ForeignStatement);
     }
     if !leaves_room_for_recovery(statement.sealed, epochs.in_force) {
         return Err(AnswerFault::SealJump);
     }
+
+    // Only the genesis block, and the base of a recovery in the store, are final without a
+    // certificate.
     let head = (statement.head, statement.head_hash);
-    // Without a certificate only the genesis or a record of this authority makes a block final.
     let is_genesis = statement.head == epochs.origin.height();
     if statement.certificate.is_none() && !is_genesis && !epochs.bases.contains(&head) {
         return Err(AnswerFault::NotFinal);
     }
+
     Ok(statement.check(&epochs.chain, epochs.sets)?)
 }

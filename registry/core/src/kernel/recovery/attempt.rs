@@ -1,10 +1,13 @@
-//! A recovery from its start to the seal: whom to ask, which statements to expect, and when to give up.
+//! An open recovery up to the seal: the dry run, the takeover, and giving up if a quorum returns.
+//!
+//! A member is *steady* once it has been reachable without a break for the hold-down time. A seal
+//! cannot be undone, so the dry run relies only on steady members.
 
 use axolotl_common::{
-    PublicKey, ValidatorSet,
-    membership::Member,
+    Epoch, PublicKey, ValidatorSet,
     recovery::{RegistryStart, Statement},
     registry_api::{Directive, RecoveryPhase},
+    sim_assert,
 };
 
 use super::{
@@ -22,180 +25,227 @@ use crate::{
 };
 
 impl Recovery {
-    /// Returns the members of the epochs to be sealed that can be reached, and those among them that have
-    /// been reachable without a break.
+    /// Returns the reachable members of the epochs to be sealed, and the steady ones among them.
     pub(super) fn targets(
         &self,
-        seen: &ClusterView<'_>,
+        cluster: &ClusterView<'_>,
         intent: &RecoveryIntent,
         now: Now,
     ) -> (Reached, Reached) {
-        let keys = Self::concerned(seen, intent)
+        let reachable: Reached = Self::concerned(cluster, intent)
             .flat_map(ValidatorSet::members)
-            .map(|member| member.public_key);
-        let reached: Reached = keys.filter(|key| self.reach.contains_key(key)).collect();
-        let steady = reached
+            .map(|member| member.public_key)
+            .filter(|key| self.reach.contains_key(key))
+            .collect();
+        let steady = reachable
             .iter()
             .copied()
-            .filter(|key| self.is_steady(key, now));
-        let steady = steady.collect();
-        (reached, steady)
+            .filter(|key| self.is_steady(key, now))
+            .collect();
+        (reachable, steady)
     }
 
+    /// Returns whether a node has been reachable without a break for the hold-down time.
     pub(super) fn is_steady(&self, key: &PublicKey, now: Now) -> bool {
-        let since = self.reach.get(key).map(|(_, since)| *since);
-        since.is_some_and(|since| now.saturating_sub(since) >= self.timings.hold_down)
+        self.reach
+            .get(key)
+            .is_some_and(|(_, since)| now.saturating_sub(*since) >= self.timings.hold_down)
     }
 
-    /// Returns directives for the nodes that did not receive the same one just now.
+    /// Addresses `directive` to each of `keys`, and records it as sent. Skips the nodes that were
+    /// sent a directive of the same `kind` within `retry_interval`.
     pub(super) fn ask<'k>(
         &mut self,
         keys: impl Iterator<Item = &'k PublicKey>,
-        asked: Asked,
-        every: Now,
+        kind: Asked,
+        retry_interval: Now,
         now: Now,
-        order: &Directive,
+        directive: &Directive,
     ) -> Vec<(PublicKey, Directive)> {
-        let mut orders = Vec::new();
+        let mut directives = Vec::new();
         for key in keys {
-            let last = self.asked.get(key).filter(|(what, _)| *what == asked);
-            if last.is_none_or(|(_, at)| now.saturating_sub(*at) >= every) {
-                self.asked.insert(*key, (asked, now));
-                orders.push((*key, order.clone()));
+            let was_just_sent = self.asked.get(key).is_some_and(|(last_kind, sent_at)| {
+                *last_kind == kind && now.saturating_sub(*sent_at) < retry_interval
+            });
+            if !was_just_sent {
+                self.asked.insert(*key, (kind, now));
+                directives.push((*key, directive.clone()));
             }
         }
-        orders
+        directives
     }
 
-    pub(super) fn send(orders: Vec<(PublicKey, Directive)>) -> RecoveryStep {
-        if orders.is_empty() {
+    /// Returns the step that sends `directives`, or waits if there are none.
+    pub(super) fn send(directives: Vec<(PublicKey, Directive)>) -> RecoveryStep {
+        if directives.is_empty() {
             RecoveryStep::Rest
         } else {
-            RecoveryStep::Send(orders)
+            RecoveryStep::Send(directives)
         }
     }
 
-    /// Takes the next step of a recovery under a ballot of this start.
+    /// Returns the next step of an open recovery whose ballot belongs to this start.
     pub(super) fn attempt(
         &mut self,
-        seen: &ClusterView<'_>,
+        cluster: &ClusterView<'_>,
         intent: RecoveryIntent,
         set: &ValidatorSet,
         now: Now,
     ) -> RecoveryStep {
+        // A ballot that this store does not know means that another registry has run a recovery.
         if let Some((node, ballot)) = self.answers.foreign_ballot(&self.memory, set) {
-            self.show_stranger(seen, &Summary::UnknownBallot { node, ballot });
+            self.show_stranger(cluster, &Summary::UnknownBallot { node, ballot });
             return RecoveryStep::Rest;
         }
-        if let Some(step) = self.extend_to_planned(seen, intent) {
+        if let Some(step) = self.extend_to_planned(cluster, intent) {
             return step;
         }
+
         if !intent.sealing {
-            return self.dry_run(seen, intent, set, now);
+            return self.dry_run(cluster, intent, set, now);
         }
-        if let Some(step) = self.unsealed_quorum(seen, intent, set, now) {
+        if let Some(step) = self.handle_returning_quorum(cluster, intent, set, now) {
             return step;
         }
-        self.seal(seen, intent, now)
+        self.seal(cluster, intent, now)
     }
 
-    /// Opens a ballot that seals the newest planned epoch too, unless this one does.
+    /// Opens a ballot that also seals the newest planned epoch, unless `intent` already covers it.
     fn extend_to_planned(
         &self,
-        seen: &ClusterView<'_>,
+        cluster: &ClusterView<'_>,
         intent: RecoveryIntent,
     ) -> Option<RecoveryStep> {
-        let epoch = seen.epochs.planned.filter(|epoch| *epoch > intent.epoch)?;
-        Some(self.open(
-            RecoveryIntent { epoch, ..intent },
-            self.start()?,
-            Opening::RecordInFlight,
-        ))
+        let epoch = cluster.epochs.planned?;
+        if epoch <= intent.epoch {
+            return None;
+        }
+
+        let extended = RecoveryIntent { epoch, ..intent };
+        Some(self.open(extended, self.start()?, Opening::RecordInFlight))
     }
 
-    /// Returns the statements under this ballot of members that are sealed or would seal.
-    fn surveyed(&self, intent: &RecoveryIntent, steady: &Reached, now: Now) -> Vec<&Statement> {
-        let fresh = |key: &PublicKey| {
-            let said = self.answers.of(key)?;
-            let (at, survey) = said.survey.as_ref()?;
-            let sealed = said.sealed >= Some(intent.epoch);
-            let counts = survey.statement.ballot == intent.ballot
-                && now.saturating_sub(*at) < SURVEY_LIFETIME
-                && (survey.veto.is_none() || sealed);
-            counts.then_some(&survey.statement)
+    /// Returns the statements that steady members have recently previewed under the intent's
+    /// ballot. Leaves out the members that would refuse to seal.
+    fn previewed_statements(
+        &self,
+        intent: &RecoveryIntent,
+        steady: &Reached,
+        now: Now,
+    ) -> Vec<&Statement> {
+        let usable_preview = |key: &PublicKey| {
+            let answers = self.answers.of(key)?;
+            let (received_at, preview) = answers.survey.as_ref()?;
+
+            let is_current = preview.statement.ballot == intent.ballot
+                && now.saturating_sub(*received_at) < SURVEY_LIFETIME;
+            let is_already_sealed = answers.sealed >= Some(intent.epoch);
+            let would_seal = preview.veto.is_none() || is_already_sealed;
+            (is_current && would_seal).then_some(&preview.statement)
         };
-        steady.iter().filter_map(fresh).collect()
+        steady.iter().filter_map(usable_preview).collect()
     }
 
-    /// Handles an intent for which nobody has sealed: nobody receives a directive to seal before the recovery
-    /// could succeed.
+    /// Collects previews of the statements, and starts the sealing once they show that the recovery
+    /// could be completed. Until then the attempt can be given up without any trace on the nodes.
     fn dry_run(
         &mut self,
-        seen: &ClusterView<'_>,
+        cluster: &ClusterView<'_>,
         intent: RecoveryIntent,
         set: &ValidatorSet,
         now: Now,
     ) -> RecoveryStep {
-        let ledger = &self.memory.ledger;
-        if !intent.forced && self.alive(seen, set) >= set.quorum() {
+        sim_assert!(!intent.sealing, "the sealing has not started");
+
+        let ballots = &self.memory.ledger;
+        if !intent.forced && self.alive(cluster, set) >= set.quorum() {
             self.lost_since = None;
             return RecoveryStep::Write {
-                change: RecoveryWrite::Ledger(ledger.closed()),
+                change: RecoveryWrite::Ledger(ballots.closed()),
                 milestone: Milestone::QuorumReturned,
             };
         }
-        let (reached, steady) = self.targets(seen, &intent, now);
-        let in_force = seen.epochs.in_force;
-        let sealing = |milestone| RecoveryStep::Write {
-            change: RecoveryWrite::Ledger(ledger.with(RecoveryIntent {
+
+        let start_sealing = |milestone| RecoveryStep::Write {
+            change: RecoveryWrite::Ledger(ballots.with(RecoveryIntent {
                 sealing: true,
                 ..intent
             })),
             milestone,
         };
-        let sealed = |key: &PublicKey| self.answers.is_sealed(&self.memory, key, in_force);
-        if set
-            .members()
-            .iter()
-            .any(|member| sealed(&member.public_key))
-        {
-            return sealing(Milestone::SealFound);
+
+        // If a member has sealed for an earlier attempt, the irreversible step has been taken.
+        if self.has_sealed_member(set, cluster.epochs.in_force) {
+            return start_sealing(Milestone::SealFound);
         }
-        let nodes = self.countable(&reached, now);
-        let statements = self.surveyed(&intent, &steady, now);
-        let known = self.check_no_unknown_record(seen, &intent);
-        match known.and_then(|()| draft::prospect(seen, &intent, &statements, &nodes, None)) {
-            Ok(prospect) => return sealing(Milestone::SealOrdered(prospect.arithmetic)),
-            Err(lack) => self.show_lack(seen, &intent, set, RecoveryPhase::Surveying, lack),
+
+        let (reachable, steady) = self.targets(cluster, &intent, now);
+        let dependable = self.dependable_nodes(&reachable, now);
+        let statements = self.previewed_statements(&intent, &steady, now);
+        let prospect = self
+            .check_no_unknown_record(cluster, &intent)
+            .and_then(|()| draft::prospect(cluster, &intent, &statements, &dependable, None));
+        match prospect {
+            Ok(prospect) => return start_sealing(Milestone::SealOrdered(prospect.arithmetic)),
+            Err(blocker) => {
+                self.show_lack(cluster, &intent, set, RecoveryPhase::Surveying, blocker);
+            }
         }
-        let order = Directive::SealPreview {
+
+        // When the exits are proven, the vetoes are about to end. Ask more often, to seal sooner.
+        let has_vetoed = |key: &PublicKey| {
+            self.answers
+                .of(key)
+                .and_then(|answers| answers.survey.as_ref())
+                .is_some_and(|(_, preview)| preview.veto.is_some())
+        };
+        let retry_interval = if cluster.exits_proven && reachable.iter().any(has_vetoed) {
+            ASK_SOON
+        } else {
+            ASK_AGAIN
+        };
+        self.request_previews(&intent, &reachable, retry_interval, now)
+    }
+
+    /// Returns the step that asks `members` for a preview of their statements.
+    fn request_previews(
+        &mut self,
+        intent: &RecoveryIntent,
+        members: &Reached,
+        retry_interval: Now,
+        now: Now,
+    ) -> RecoveryStep {
+        let directive = Directive::SealPreview {
             ballot: intent.ballot,
             epoch: intent.epoch,
         };
-        let asked = Asked::SealPreview(intent.ballot);
-        let vetoes = |key: &PublicKey| {
-            let survey = self.answers.of(key).and_then(|said| said.survey.as_ref());
-            survey.is_some_and(|(_, survey)| survey.veto.is_some())
-        };
-        let every = match seen.exits_proven && reached.iter().any(vetoes) {
-            true => ASK_SOON,
-            false => ASK_AGAIN,
-        };
-        Self::send(self.ask(reached.iter(), asked, every, now, &order))
+        let kind = Asked::SealPreview(intent.ballot);
+        Self::send(self.ask(members.iter(), kind, retry_interval, now, &directive))
     }
 
-    /// Returns the nodes that count: members once they have been reachable without a break, and learners.
-    fn countable(&self, members: &Reached, now: Now) -> Reached {
-        let keys = self.reach.keys().copied();
-        keys.filter(|key| !members.contains(key) || self.is_steady(key, now))
+    /// Returns whether any member of `set` is known to have sealed `epoch`.
+    fn has_sealed_member(&self, set: &ValidatorSet, epoch: Epoch) -> bool {
+        set.members()
+            .iter()
+            .map(|member| &member.public_key)
+            .any(|key| self.answers.is_sealed(&self.memory, key, epoch))
+    }
+
+    /// Returns the nodes that the dry run may rely on: the steady ones among `members`, and all
+    /// other reachable nodes, such as learners.
+    fn dependable_nodes(&self, members: &Reached, now: Now) -> Reached {
+        self.reach
+            .keys()
+            .copied()
+            .filter(|key| !members.contains(key) || self.is_steady(key, now))
             .collect()
     }
 
-    /// Handles an intent for which some may have sealed while a quorum of unsealed members seems to be alive:
-    /// the members are asked, and if there is such a quorum, it continues the chain.
-    fn unsealed_quorum(
+    /// Suspends the sealing while a quorum of unsealed members seems to be live again, because that
+    /// quorum can continue the chain without a recovery. Returns `None` if the sealing continues.
+    fn handle_returning_quorum(
         &mut self,
-        seen: &ClusterView<'_>,
+        cluster: &ClusterView<'_>,
         intent: RecoveryIntent,
         set: &ValidatorSet,
         now: Now,
@@ -203,10 +253,13 @@ impl Recovery {
         if intent.forced {
             return None;
         }
-        let back = self.alive(seen, set) >= set.quorum();
+
+        let quorum_seems_live = self.alive(cluster, set) >= set.quorum();
+        let is_counting_unsealed = intent.asking;
         let start = self.start()?;
-        match (back, intent.asking) {
+        match (quorum_seems_live, is_counting_unsealed) {
             (false, false) => None,
+            // The quorum is gone again, so the sealing resumes.
             (false, true) => Some(RecoveryStep::Write {
                 change: RecoveryWrite::Ledger(self.memory.ledger.with(RecoveryIntent {
                     asking: false,
@@ -214,129 +267,143 @@ impl Recovery {
                 })),
                 milestone: Milestone::Continued,
             }),
-            (true, false) => Some(self.open(
-                RecoveryIntent {
+            // Count under a new ballot, which voids the seal directives that are still in flight.
+            (true, false) => {
+                let counting = RecoveryIntent {
                     asking: true,
                     ..intent
-                },
-                start,
-                Opening::QuorumReturning,
-            )),
-            (true, true) => {
-                let (reached, _) = self.targets(seen, &intent, now);
-                // An answer under this ballot comes after every directive to seal of a lower ballot that the
-                // node will ever follow.
-                let unsealed = |key: &&PublicKey| {
-                    let said = self.answers.of(key);
-                    let asked = said.and_then(|said| said.survey.as_ref());
-                    asked.is_some_and(|(_, s)| s.statement.ballot == intent.ballot)
-                        && !self.answers.is_sealed(&self.memory, key, set.epoch())
                 };
-                let members = reached.iter().filter(|key| set.contains(key));
-                let (unsealed, quorum) = (members.filter(unsealed).count(), set.quorum());
-                if unsealed >= quorum {
-                    let ledger = BallotState {
-                        heal_above: Some(intent.epoch),
-                        ..self.memory.ledger.closed()
-                    };
-                    return Some(RecoveryStep::Write {
-                        change: RecoveryWrite::Ledger(ledger),
-                        milestone: Milestone::GivenUp { unsealed, quorum },
-                    });
-                }
-                let counting = Summary::CountingUnsealed {
-                    unsealed,
-                    validators: set.len(),
-                };
-                self.show(seen, RecoveryPhase::Surveying, &counting);
-                let order = Directive::SealPreview {
-                    ballot: intent.ballot,
-                    epoch: intent.epoch,
-                };
-                let asked = Asked::SealPreview(intent.ballot);
-                Some(Self::send(self.ask(
-                    reached.iter(),
-                    asked,
-                    ASK_AGAIN,
-                    now,
-                    &order,
-                )))
+                Some(self.open(counting, start, Opening::QuorumReturning))
             }
+            (true, true) => Some(self.count_unsealed_members(cluster, intent, set, now)),
         }
     }
 
-    /// Continues after an operator's take-over: what a quorum of members knows determines how.
+    /// Asks the members whether they have sealed, and gives up the attempt once a quorum has
+    /// answered that it has not.
+    fn count_unsealed_members(
+        &mut self,
+        cluster: &ClusterView<'_>,
+        intent: RecoveryIntent,
+        set: &ValidatorSet,
+        now: Now,
+    ) -> RecoveryStep {
+        let (reachable, _) = self.targets(cluster, &intent, now);
+
+        // Only an answer under the current ballot counts. A node that has answered this ballot
+        // rejects all lower ones, so a delayed directive can no longer make it seal.
+        let is_confirmed_unsealed = |key: &PublicKey| {
+            let has_answered_ballot = self
+                .answers
+                .of(key)
+                .and_then(|answers| answers.survey.as_ref())
+                .is_some_and(|(_, preview)| preview.statement.ballot == intent.ballot);
+            has_answered_ballot && !self.answers.is_sealed(&self.memory, key, set.epoch())
+        };
+        let unsealed = reachable
+            .iter()
+            .filter(|key| set.contains(key) && is_confirmed_unsealed(key))
+            .count();
+
+        let quorum = set.quorum();
+        if unsealed >= quorum {
+            // The other members may have sealed. They need a higher epoch to vote again.
+            let ballots = BallotState {
+                heal_above: Some(intent.epoch),
+                ..self.memory.ledger.closed()
+            };
+            return RecoveryStep::Write {
+                change: RecoveryWrite::Ledger(ballots),
+                milestone: Milestone::GivenUp { unsealed, quorum },
+            };
+        }
+
+        let summary = Summary::CountingUnsealed {
+            unsealed,
+            validators: set.len(),
+        };
+        self.show(cluster, RecoveryPhase::Surveying, &summary);
+        self.request_previews(&intent, &reachable, ASK_AGAIN, now)
+    }
+
+    /// Returns the next step of a takeover. The answers of a quorum reveal whether the lost
+    /// registry had started to seal. If it had, this one completes that recovery.
     pub(super) fn take_over(
         &mut self,
-        seen: &ClusterView<'_>,
+        cluster: &ClusterView<'_>,
         intent: RecoveryIntent,
         set: &ValidatorSet,
         start: RegistryStart,
         now: Now,
     ) -> RecoveryStep {
-        // The take-over included all ballots that were known when it was allowed: this one came later.
+        // The takeover stored every ballot that the members had reported by then. An unknown ballot
+        // has appeared since, so the operator's decision does not cover it.
         if let Some((node, ballot)) = self.answers.foreign_ballot(&self.memory, set) {
-            self.show_stranger(seen, &Summary::UnknownBallot { node, ballot });
+            self.show_stranger(cluster, &Summary::UnknownBallot { node, ballot });
             return RecoveryStep::Rest;
         }
-        if let Some(step) = self.extend_to_planned(seen, intent) {
+        if let Some(step) = self.extend_to_planned(cluster, intent) {
             return step;
         }
-        let lacking = Self::concerned(seen, &intent)
+
+        // Every start that continues the takeover must wait for a quorum of each set again. The
+        // lost registry may have signed a staged draft, and only the nodes know that draft.
+        let set_without_quorum = Self::concerned(cluster, &intent)
             .map(|set| (self.answers.met(set, start).len(), set))
-            .find(|(met, set)| *met < set.quorum());
-        // Asked again by each start that continues the recovery: the draft that must not be missed is known
-        // to the quorum, not to the store.
-        if let Some((met, set)) = lacking.filter(|_| !intent.forced) {
-            let waits = Summary::TakingOver {
-                epoch: set.epoch(),
-                met,
-                validators: set.len(),
-                needed: set.quorum(),
+            .find(|(accepting_members, set)| *accepting_members < set.quorum());
+        if let Some((accepting_members, awaited_set)) = set_without_quorum
+            && !intent.forced
+        {
+            let summary = Summary::TakingOver {
+                epoch: awaited_set.epoch(),
+                met: accepting_members,
+                validators: awaited_set.len(),
+                needed: awaited_set.quorum(),
             };
-            self.show(seen, RecoveryPhase::Waiting, &waits);
+            self.show(cluster, RecoveryPhase::Waiting, &summary);
             return RecoveryStep::Rest;
         }
-        let sealed = |member: &Member| {
-            let key = &member.public_key;
-            self.answers
-                .is_sealed(&self.memory, key, seen.epochs.in_force)
-        };
+
+        // If no member has sealed, there is no recovery to complete, and the takeover ends here.
         if !intent.sealing {
-            let ledger = &self.memory.ledger;
-            let sealed = set.members().iter().any(sealed);
-            let next = match sealed {
-                true => ledger.with(RecoveryIntent {
+            let sealed = self.has_sealed_member(set, cluster.epochs.in_force);
+            let ballots = if sealed {
+                self.memory.ledger.with(RecoveryIntent {
                     sealing: true,
                     ..intent
-                }),
-                false => ledger.closed(),
+                })
+            } else {
+                self.memory.ledger.closed()
             };
             return RecoveryStep::Write {
-                change: RecoveryWrite::Ledger(next),
+                change: RecoveryWrite::Ledger(ballots),
                 milestone: Milestone::TakenOver { sealed },
             };
         }
-        if let Some(step) = self.unsealed_quorum(seen, intent, set, now) {
+
+        if let Some(step) = self.handle_returning_quorum(cluster, intent, set, now) {
             return step;
         }
-        self.seal(seen, intent, now)
+        self.seal(cluster, intent, now)
     }
 
-    /// Returns the sets that may have votes or drafts of their own: the one in force, and the planned ones to be
-    /// sealed with it.
+    /// Returns the sets that `intent` seals: the one in force, and the planned ones up to the
+    /// intent's epoch. The members of any of them may have voted, or staged a draft.
     pub(super) fn concerned<'s>(
-        seen: &ClusterView<'s>,
+        cluster: &ClusterView<'s>,
         intent: &RecoveryIntent,
     ) -> impl Iterator<Item = &'s ValidatorSet> + use<'s> {
-        let (sets, in_force) = (seen.epochs.sets, seen.epochs.in_force);
-        let first = seen.epochs.first_planned.unwrap_or(intent.epoch);
-        let planned = (intent.epoch > in_force)
-            .then(|| sets.range(first.min(intent.epoch)..=intent.epoch))
-            .into_iter()
-            .flatten();
-        sets.get(&in_force)
-            .into_iter()
-            .chain(planned.map(|(_, set)| set))
+        let sets = cluster.epochs.sets;
+        let in_force = cluster.epochs.in_force;
+
+        let planned_range = if intent.epoch > in_force {
+            let oldest_planned = cluster.epochs.first_planned.unwrap_or(intent.epoch);
+            Some(sets.range(oldest_planned.min(intent.epoch)..=intent.epoch))
+        } else {
+            None
+        };
+        let planned_sets = planned_range.into_iter().flatten().map(|(_, set)| set);
+
+        sets.get(&in_force).into_iter().chain(planned_sets)
     }
 }

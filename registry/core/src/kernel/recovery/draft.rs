@@ -1,4 +1,9 @@
-//! The handover: the conditions for it, before a seal and after it.
+//! Decides whether a set of statements allows a recovery, chooses the new validators, and builds
+//! the draft of the record.
+//!
+//! The dry run applies these checks to previews, and the sealing applies them to signed statements.
+//! The *old set* is the one that the recovery record succeeds. That is the set which lost its
+//! quorum, unless the adopted block carries a planned record.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -18,335 +23,413 @@ use crate::{
     types::{milestone::Arithmetic, recovery_state::RecoveryIntent},
 };
 
-/// Members of a set that can be reached, and whose answers count.
+/// The keys of nodes that a directive can reach.
 pub(super) type Reached = BTreeSet<PublicKey>;
 
-/// A recovery that could be completed with the statements and nodes at hand.
+/// A recovery that could be completed with the available statements and nodes.
 #[derive(Clone, Debug)]
 pub(super) struct Prospect {
-    /// Result of the statements.
+    /// What follows from the statements: where the chain continues, and how safe that is.
     pub(super) finding: RecoveryAssessment,
-    /// Authors of the statements used.
+    /// Authors of the statements that were assessed.
     pub(super) authors: BTreeSet<PublicKey>,
-    /// The new validators, in list order.
+    /// The new validators, in the order of the record.
     pub(super) members: Vec<Member>,
-    /// The arithmetic that allows the recovery.
+    /// The counts that justify the recovery, for the event that reports it.
     pub(super) arithmetic: Arithmetic,
 }
 
-/// Returns the margin of `RECOVERY_TRUST`, unless an operator's decision lowers it.
-fn least_margin(seen: &ClusterView<'_>, intent: &RecoveryIntent, set: &ValidatorSet) -> i64 {
+/// The validators that a recovery chooses for the new epoch.
+pub(super) struct ReplacementSet {
+    /// All members, in the order of the record.
+    members: Vec<Member>,
+    /// How many of the members can vote at once.
+    ready_to_vote: usize,
+    /// How many of those are sealed members of the old set.
+    reachable_survivors: usize,
+}
+
+/// Returns how many lying survivors the recovery must tolerate. That follows from `RECOVERY_TRUST`,
+/// unless an operator has waived the requirement.
+fn required_margin(cluster: &ClusterView<'_>, intent: &RecoveryIntent, set: &ValidatorSet) -> i64 {
     if intent.consent || intent.forced {
         return i64::MIN;
     }
-    i64::try_from(seen.trust.tolerated_liars(set.rule(), set.len())).unwrap_or(i64::MAX)
+    i64::try_from(cluster.trust.tolerated_liars(set.rule(), set.len())).unwrap_or(i64::MAX)
 }
 
-/// Checks whether a recovery with these statements, one of each author, could be completed. `reached` are the
-/// nodes that count as reachable, and `staged` is a block that one of them has staged.
+/// Checks whether a recovery could be completed with these statements, at most one per author.
+/// `staged_block` is a block that a reachable node has staged, and can therefore serve.
 pub(super) fn prospect(
-    seen: &ClusterView<'_>,
+    cluster: &ClusterView<'_>,
     intent: &RecoveryIntent,
     statements: &[&Statement],
-    reached: &Reached,
-    staged: Option<Hash>,
+    reachable: &Reached,
+    staged_block: Option<Hash>,
 ) -> Result<Prospect, Lack> {
-    let (finding, used) = served(seen, intent, statements, reached, staged)?;
-    let succeeded = finding.predecessor_epoch();
-    let sets = seen.epochs.sets;
-    let old = sets
-        .get(&succeeded)
-        .ok_or(RecoveryObstacle::UnknownEpoch(succeeded))?;
-    if succeeded > intent.epoch {
-        return Err(Lack::EpochUnsealed { epoch: succeeded });
+    let (assessment, used_statements) =
+        assess_servable_statements(cluster, intent, statements, reachable, staged_block)?;
+
+    let sets = cluster.epochs.sets;
+    let old_epoch = assessment.predecessor_epoch();
+    let old_set = sets
+        .get(&old_epoch)
+        .ok_or(RecoveryObstacle::UnknownEpoch(old_epoch))?;
+    if old_epoch > intent.epoch {
+        return Err(Lack::EpochUnsealed { epoch: old_epoch });
     }
-    check_base(seen, intent, succeeded, finding.base())?;
-    let governing = sets.get(&finding.governing_epoch).unwrap_or(old);
-    let least = least_margin(seen, intent, governing);
-    if finding.margin < least {
+    check_base(cluster, intent, old_epoch, assessment.base())?;
+
+    let governing_set = sets.get(&assessment.governing_epoch).unwrap_or(old_set);
+    let survivors = assessment.survivors.len();
+    let needed_margin = required_margin(cluster, intent, governing_set);
+    if assessment.margin < needed_margin {
         return Err(Lack::Margin {
-            survivors: finding.survivors.len(),
-            validators: governing.len(),
-            margin: finding.margin,
-            needed: least,
+            survivors,
+            validators: governing_set.len(),
+            margin: assessment.margin,
+            needed: needed_margin,
         });
     }
-    let ignored = |key: &PublicKey| {
-        finding
+
+    // Only a member that has sealed the old epoch, from the volume that the epoch names, and whose
+    // statement counts, can keep its seat.
+    let may_keep_seat = |statement: &Statement| {
+        let is_ignored = assessment
             .ignored_authors
             .iter()
-            .any(|(author, _)| author == key)
+            .any(|(author, _)| *author == statement.author);
+        let is_on_named_volume = old_set
+            .member(&statement.author)
+            .is_some_and(|member| member.volume_id == statement.volume);
+        statement.sealed >= old_epoch && !is_ignored && is_on_named_volume
     };
-    let sealed: BTreeSet<PublicKey> = used
+    let sealed: BTreeSet<PublicKey> = used_statements
         .iter()
-        .filter(|s| s.sealed >= succeeded && !ignored(&s.author))
-        .filter(|s| {
-            old.member(&s.author)
-                .is_some_and(|m| m.volume_id == s.volume)
-        })
-        .map(|s| s.author)
+        .filter(|statement| may_keep_seat(statement))
+        .map(|statement| statement.author)
         .collect();
-    let enough_old = match intent.forced {
-        true => 1,
-        false => min_survivors(old),
+
+    let needed_survivors = if intent.forced {
+        1
+    } else {
+        min_survivors(old_set)
     };
-    let (members, living) = successors(seen, old, &sealed, reached, enough_old)?;
-    let survivors = finding.survivors.len();
+    let new_set = successors(cluster, old_set, &sealed, reachable, needed_survivors)?;
+
     let arithmetic = Arithmetic {
-        epoch: finding.governing_epoch,
-        validators: governing.len(),
-        quorum: governing.quorum(),
+        epoch: assessment.governing_epoch,
+        validators: governing_set.len(),
+        quorum: governing_set.quorum(),
         survivors,
-        shared: safety_margin(survivors, governing) + 1,
-        margin: finding.margin,
-        new_validators: members.len(),
-        new_voting: living,
-        new_quorum: old.rule().quorum(members.len()),
+        shared: safety_margin(survivors, governing_set) + 1,
+        margin: assessment.margin,
+        new_validators: new_set.members.len(),
+        new_voting: new_set.ready_to_vote,
+        new_quorum: old_set.rule().quorum(new_set.members.len()),
     };
     Ok(Prospect {
-        authors: used.iter().map(|s| s.author).collect(),
-        finding,
-        members,
+        authors: used_statements
+            .iter()
+            .map(|statement| statement.author)
+            .collect(),
+        finding: assessment,
+        members: new_set.members,
         arithmetic,
     })
 }
 
-/// Checks that a recovery of `epoch` from this block keeps the highest certified one. Sound survivors always do, so these have
-/// forgotten votes.
+/// Checks that a recovery of `epoch` from this base block keeps the highest block known to be
+/// final. With intact disks it always does, so a failure means that the survivors have lost votes.
+/// A forced recovery is exempt.
 pub(super) fn check_base(
-    seen: &ClusterView<'_>,
+    cluster: &ClusterView<'_>,
     intent: &RecoveryIntent,
     epoch: Epoch,
-    (base, hash): (Height, Hash),
+    (base_height, base_hash): (Height, Hash),
 ) -> Result<(), Lack> {
-    match seen
-        .frontier
-        .filter(|_| !intent.forced && !mutant!(RecoveredBelowCertificate))
-    {
-        Some(one)
-            if one.compare(&Frontier {
-                epoch,
-                height: base,
-                hash: Some(hash),
-                ..one
-            }) != FrontierGap::None =>
-        {
-            Err(Lack::FinalBlocks {
-                certified: one.height,
-                base,
-            })
-        }
-        _ => Ok(()),
+    let Some(frontier) = cluster.frontier else {
+        return Ok(());
+    };
+    if intent.forced || mutant!(RecoveredBelowCertificate) {
+        return Ok(());
     }
-}
 
-/// Returns the new set and how many of its members vote at once, if those are a quorum and include `enough_old` old members.
-pub(super) fn successors(
-    seen: &ClusterView<'_>,
-    old: &ValidatorSet,
-    sealed: &BTreeSet<PublicKey>,
-    reached: &Reached,
-    enough_old: usize,
-) -> Result<(Vec<Member>, usize), Lack> {
-    let (members, living, staying) = new_set(seen, old, sealed, reached)?;
-    if staying < enough_old {
-        return Err(Lack::Acknowledgements {
-            reachable: staying,
-            needed: enough_old,
+    let base = Frontier {
+        epoch,
+        height: base_height,
+        hash: Some(base_hash),
+        ..frontier
+    };
+    if frontier.compare(&base) != FrontierGap::None {
+        return Err(Lack::FinalBlocks {
+            certified: frontier.height,
+            base: base_height,
         });
     }
-    let quorum = old.rule().quorum(members.len());
-    if living < quorum {
+    Ok(())
+}
+
+/// Chooses the new validators. Fails unless a quorum of them can vote at once, and at least
+/// `needed_survivors` sealed members of the old set are reachable to acknowledge the draft.
+pub(super) fn successors(
+    cluster: &ClusterView<'_>,
+    old_set: &ValidatorSet,
+    sealed: &BTreeSet<PublicKey>,
+    reachable: &Reached,
+    needed_survivors: usize,
+) -> Result<ReplacementSet, Lack> {
+    let new_set = fill_seats(cluster, old_set, sealed, reachable)?;
+    if new_set.reachable_survivors < needed_survivors {
+        return Err(Lack::Acknowledgements {
+            reachable: new_set.reachable_survivors,
+            needed: needed_survivors,
+        });
+    }
+
+    let quorum = old_set.rule().quorum(new_set.members.len());
+    if new_set.ready_to_vote < quorum {
         return Err(Lack::Voting {
-            voting: living,
-            validators: members.len(),
+            voting: new_set.ready_to_vote,
+            validators: new_set.members.len(),
             quorum,
         });
     }
-    Ok((members, living))
+    Ok(new_set)
 }
 
-/// Judges the statements, without those whose chain or block no reachable node could serve.
-fn served<'s>(
-    seen: &ClusterView<'_>,
+/// Assesses the statements, and returns the assessment with the statements that it used.
+///
+/// A validator can be lost after it made its statement. The new validators could then be unable to
+/// fetch its head or its locked block. Such statements are dropped, and the rest is assessed again.
+/// That is safe, because the remaining statements must meet the safety condition on their own.
+fn assess_servable_statements<'s>(
+    cluster: &ClusterView<'_>,
     intent: &RecoveryIntent,
     statements: &[&'s Statement],
-    reached: &Reached,
-    staged: Option<Hash>,
+    reachable: &Reached,
+    staged_block: Option<Hash>,
 ) -> Result<(RecoveryAssessment, Vec<&'s Statement>), Lack> {
     let mut used = statements.to_vec();
-    let can_serve = |height| {
-        let nodes = reached.iter().filter_map(|key| seen.nodes.get(key));
-        nodes.map(|facts| facts.height).any(|head| head >= height)
-    };
     loop {
-        let judged = if intent.forced {
-            assess_statements_forced(&used, seen.epochs.sets)
+        let outcome = if intent.forced {
+            assess_statements_forced(&used, cluster.epochs.sets)
         } else {
-            assess_statements(&used, seen.epochs.sets)
+            assess_statements(&used, cluster.epochs.sets)
         };
-        // The planned record in a lost survivor's lock must not keep the others from recovering without that survivor.
+
+        // An unreachable author may be locked on a planned record that is unknown, or whose set has
+        // too few survivors. That must not keep the others from recovering without this author.
         if let Err(
             RecoveryObstacle::UnknownEpoch(epoch) | RecoveryObstacle::TooFewSurvivors { epoch, .. },
-        ) = judged
-            && let Some(lost) = used.iter().position(|s| {
-                let carries = s.lock.as_ref().and_then(|lock| lock.carries);
-                carries == Some(epoch)
-                    && epoch > seen.epochs.in_force
-                    && !reached.contains(&s.author)
+        ) = outcome
+            && epoch > cluster.epochs.in_force
+            && let Some(index) = used.iter().position(|statement| {
+                let carried_epoch = statement.lock.as_ref().and_then(|lock| lock.carries);
+                carried_epoch == Some(epoch) && !reachable.contains(&statement.author)
             })
         {
-            used.remove(lost);
+            used.remove(index);
             continue;
         }
-        let finding = judged?;
-        let tops = |s: &&Statement| s.head == finding.head && reached.contains(&s.author);
-        let before = used.len();
-        if !can_serve(finding.head) && !used.iter().any(tops) {
-            used.retain(|s| s.head != finding.head);
-        } else if finding
-            .adopted_lock
-            .as_ref()
-            .is_some_and(|lock| Some(lock.block()) != staged)
-            && !finding
-                .block_holders
+        let assessment = outcome?;
+
+        let head = assessment.head;
+        let is_head_in_heartbeat = reachable
+            .iter()
+            .filter_map(|key| cluster.nodes.get(key))
+            .any(|node| node.height >= head);
+        let can_serve_head = is_head_in_heartbeat
+            || used
                 .iter()
-                .any(|key| reached.contains(key))
-        {
-            used.retain(|s| !finding.block_holders.contains(&s.author));
+                .any(|statement| statement.head == head && reachable.contains(&statement.author));
+
+        let holders = &assessment.block_holders;
+        let can_serve_adopted_block = assessment.adopted_lock.as_ref().is_none_or(|lock| {
+            Some(lock.block()) == staged_block || holders.iter().any(|key| reachable.contains(key))
+        });
+
+        let count_before = used.len();
+        if !can_serve_head {
+            used.retain(|statement| statement.head != head);
+        } else if !can_serve_adopted_block {
+            used.retain(|statement| !holders.contains(&statement.author));
         }
-        if used.len() == before {
-            return Ok((finding, used));
+        if used.len() == count_before {
+            return Ok((assessment, used));
         }
     }
 }
 
-/// Returns the new set, as large as the old one, with the number of its members that vote at once, and how
-/// many old members are among those. Sealed members that can be reached keep their seats; then come learners
-/// that have caught up, then those on their way, then sealed members that cannot be reached.
-fn new_set(
-    seen: &ClusterView<'_>,
-    old: &ValidatorSet,
+/// Chooses a new set of the same size as the old one. The seats go, in order of preference, to:
+///
+/// 1. sealed members that are reachable;
+/// 2. reachable learners that have caught up;
+/// 3. other learners;
+/// 4. sealed members that are unreachable.
+fn fill_seats(
+    cluster: &ClusterView<'_>,
+    old_set: &ValidatorSet,
     sealed: &BTreeSet<PublicKey>,
-    reached: &Reached,
-) -> Result<(Vec<Member>, usize, usize), Lack> {
-    let stays = |key: &PublicKey| sealed.contains(key) && reached.contains(key);
-    let newcomer = |facts: &&NodeView| facts.candidate && !old.contains(&facts.member.public_key);
-    let ready = |facts: &NodeView| facts.level && reached.contains(&facts.member.public_key);
-    let mut newcomers: Vec<&NodeView> = seen.nodes.values().filter(newcomer).collect();
-    let order = |facts: &NodeView| (!ready(facts), facts.label().number(), facts.label().clone());
-    newcomers.sort_by_key(|facts| order(facts));
-    if let Some(ownership) = old.ownership() {
-        newcomers.retain(|facts| ready(facts));
-        return Ok(owned_set(
-            seen,
-            (old, ownership),
-            (sealed, reached),
-            newcomers,
-        ));
+    reachable: &Reached,
+) -> Result<ReplacementSet, Lack> {
+    let is_ready = |node: &NodeView| node.level && reachable.contains(&node.member.public_key);
+    let mut newcomers: Vec<&NodeView> = cluster
+        .nodes
+        .values()
+        .filter(|node| node.candidate && !old_set.contains(&node.member.public_key))
+        .collect();
+    newcomers.sort_by_key(|node| (!is_ready(node), node.label().number(), node.label().clone()));
+
+    if let Some(ownership) = old_set.ownership() {
+        newcomers.retain(|node| is_ready(node));
+        let new_set = fill_owned_seats(cluster, old_set, ownership, sealed, reachable, newcomers);
+        return Ok(new_set);
     }
-    let level = newcomers.iter().filter(|facts| ready(facts)).count();
-    let absent = old.members().iter();
-    let absent = absent.filter(|m| sealed.contains(&m.public_key) && !stays(&m.public_key));
-    let absent: Vec<PublicKey> = absent.map(|member| member.public_key).collect();
-    let mut next: VecDeque<Member> = newcomers.iter().map(|facts| facts.member.clone()).collect();
-    let staying = old
-        .members()
-        .iter()
-        .filter(|m| stays(&m.public_key))
+
+    let is_reachable_survivor = |key: &PublicKey| sealed.contains(key) && reachable.contains(key);
+    let is_unreachable_survivor =
+        |key: &PublicKey| sealed.contains(key) && !reachable.contains(key);
+    let old_keys = || old_set.members().iter().map(|member| &member.public_key);
+    let reachable_survivors = old_keys().filter(|key| is_reachable_survivor(key)).count();
+    let unreachable_survivors = old_keys()
+        .filter(|key| is_unreachable_survivor(key))
         .count();
-    let free = old.len() - staying;
-    let mut seats_of_absent = free.saturating_sub(next.len());
-    if seats_of_absent > absent.len() {
+
+    // Unreachable survivors keep only the seats for which there is no newcomer.
+    let free_seats = old_set.len() - reachable_survivors;
+    let mut seats_for_unreachable = free_seats.saturating_sub(newcomers.len());
+    if seats_for_unreachable > unreachable_survivors {
         return Err(Lack::Replacements {
-            missing: seats_of_absent - absent.len(),
+            missing: seats_for_unreachable - unreachable_survivors,
         });
     }
-    let mut members = Vec::with_capacity(old.len());
-    for member in old.members() {
-        let keeps_absent = seats_of_absent > 0 && absent.contains(&member.public_key);
-        if stays(&member.public_key) || keeps_absent {
-            seats_of_absent -= usize::from(keeps_absent);
+
+    // A newcomer takes the position of the member that it replaces.
+    let mut unseated_newcomers: VecDeque<Member> =
+        newcomers.iter().map(|node| node.member.clone()).collect();
+    let mut members = Vec::with_capacity(old_set.len());
+    for member in old_set.members() {
+        if is_reachable_survivor(&member.public_key) {
+            members.push(member.clone());
+        } else if seats_for_unreachable > 0 && is_unreachable_survivor(&member.public_key) {
+            seats_for_unreachable -= 1;
             members.push(member.clone());
         } else {
-            members.extend(next.pop_front());
+            members.extend(unseated_newcomers.pop_front());
         }
     }
-    Ok((members, staying + level.min(free), staying))
+
+    let ready_newcomers = newcomers.iter().filter(|node| is_ready(node)).count();
+    Ok(ReplacementSet {
+        members,
+        ready_to_vote: reachable_survivors + ready_newcomers.min(free_seats),
+        reachable_survivors,
+    })
 }
 
-/// As [`new_set`], where the seats have owners. A seat without a survivor goes to one of `spares` that its owner endorsed, else
-/// stays with a sealed member that cannot be reached, else becomes vacant.
-fn owned_set(
-    seen: &ClusterView<'_>,
-    (old, ownership): (&ValidatorSet, &Ownership),
-    (sealed, reached): (&BTreeSet<PublicKey>, &Reached),
+/// Chooses the new set on a chain whose seats have owners. Each seat goes, in order of preference,
+/// to:
+///
+/// 1. its current member, if that is sealed and reachable;
+/// 2. one of `spares` that the seat's owner has endorsed;
+/// 3. its current member, if that is sealed;
+/// 4. a placeholder, which marks the seat as vacant.
+fn fill_owned_seats(
+    cluster: &ClusterView<'_>,
+    old_set: &ValidatorSet,
+    ownership: &Ownership,
+    sealed: &BTreeSet<PublicKey>,
+    reachable: &Reached,
     mut spares: Vec<&NodeView>,
-) -> (Vec<Member>, usize, usize) {
-    // A spare with the label or the volume of a placeholder would spoil the draft after the seals.
-    for vacant in (0..old.len()).map(|position| placeholder(&old.record_hash(), position)) {
+) -> ReplacementSet {
+    // Leave out any spare with the label or the volume of a placeholder. It could make the draft
+    // invalid, and that would be noticed only after the survivors have sealed.
+    for position in 0..old_set.len() {
+        let vacancy = placeholder(&old_set.record_hash(), position);
         spares.retain(|spare| {
-            *spare.label() != vacant.node_id && spare.member.volume_id != vacant.volume_id
+            *spare.label() != vacancy.node_id && spare.member.volume_id != vacancy.volume_id
         });
     }
-    let (mut members, mut living, mut staying) = (Vec::new(), 0, 0);
-    for (position, (member, seat)) in old.members().iter().zip(&ownership.seats).enumerate() {
+
+    let mut new_set = ReplacementSet {
+        members: Vec::new(),
+        ready_to_vote: 0,
+        reachable_survivors: 0,
+    };
+    for (position, (member, seat)) in old_set.members().iter().zip(&ownership.seats).enumerate() {
         let is_sealed = sealed.contains(&member.public_key);
-        let stays = is_sealed && reached.contains(&member.public_key);
-        let is_endorsed = |spare: &&NodeView| {
-            let endorser = seen.endorsements.endorser(ownership, &spare.member);
+        let is_endorsed_for_seat = |spare: &&NodeView| {
+            let endorser = cluster.endorsements.endorser(ownership, &spare.member);
             endorser.is_some_and(|owner| owner.name == seat.owner)
         };
-        let spare = spares.iter().position(is_endorsed).filter(|_| !stays);
-        staying += usize::from(stays);
-        living += usize::from(stays || spare.is_some());
-        members.push(match spare {
-            Some(place) => spares.remove(place).member.clone(),
-            None if is_sealed => member.clone(),
-            None => placeholder(&old.record_hash(), position),
-        });
+
+        let new_member = if is_sealed && reachable.contains(&member.public_key) {
+            new_set.reachable_survivors += 1;
+            new_set.ready_to_vote += 1;
+            member.clone()
+        } else if let Some(index) = spares.iter().position(is_endorsed_for_seat) {
+            new_set.ready_to_vote += 1;
+            spares.remove(index).member.clone()
+        } else if is_sealed {
+            member.clone()
+        } else {
+            placeholder(&old_set.record_hash(), position)
+        };
+        new_set.members.push(new_member);
     }
-    (members, living, staying)
+    new_set
 }
 
-/// Returns the record of a prospect, without acknowledgements, checked as every node will check it.
+/// Builds the draft of the recovery's record, and checks it as every node will check it.
 pub(super) fn record(
-    seen: &ClusterView<'_>,
+    cluster: &ClusterView<'_>,
     intent: &RecoveryIntent,
     prospect: &Prospect,
     statements: &BTreeMap<PublicKey, SignedStatement>,
 ) -> Result<EpochRecord, Lack> {
-    let epochs = &seen.epochs;
-    let succeeded = prospect.finding.predecessor_epoch();
-    let old = epochs.sets.get(&succeeded);
-    let old = old.ok_or(RecoveryObstacle::UnknownEpoch(succeeded))?;
-    let (base_height, base) = prospect.finding.base();
-    let used = statements.iter();
-    let used: Vec<&SignedStatement> = used
+    let epochs = &cluster.epochs;
+    let old_epoch = prospect.finding.predecessor_epoch();
+    let old_set = epochs
+        .sets
+        .get(&old_epoch)
+        .ok_or(RecoveryObstacle::UnknownEpoch(old_epoch))?;
+    let used_statements: Vec<&SignedStatement> = statements
+        .iter()
         .filter(|(author, _)| prospect.authors.contains(author))
         .map(|(_, signed)| signed)
         .collect();
-    // After a take-over members may have sealed a planned epoch that this store never signed.
-    let sealed = used.iter().map(|signed| signed.statement.sealed).max();
-    let newest = epochs.newest().max(sealed.unwrap_or_default());
+
+    // The new epoch must be above every seal, or its members could not vote. After a takeover they
+    // may have sealed a planned epoch that this store never signed.
+    let highest_seal = used_statements
+        .iter()
+        .map(|signed| signed.statement.sealed)
+        .max();
+    let highest_used_number = epochs.newest().max(highest_seal.unwrap_or_default());
+
+    let kind = if intent.forced {
+        RecordKind::Forced
+    } else {
+        RecordKind::Recovery
+    };
+    let (base_height, base) = prospect.finding.base();
     let draft = EpochRecord {
-        number: Epoch(newest.0 + 1),
-        kind: match intent.forced {
-            true => RecordKind::Forced,
-            false => RecordKind::Recovery,
-        },
-        succeeds: old.record_hash(),
+        number: Epoch(highest_used_number.0 + 1),
+        kind,
+        succeeds: old_set.record_hash(),
         members: prospect.members.clone(),
         base_height,
         expiry_height: None,
         handover: Some(Box::new(Handover {
             ballot: intent.ballot,
-            statements: used.into_iter().cloned().collect(),
+            statements: used_statements.into_iter().cloned().collect(),
             base,
             adopted: prospect.finding.adopted_lock.is_some(),
         })),
-        ownership: seen.endorsements.successor(old, &prospect.members),
+        ownership: cluster.endorsements.successor(old_set, &prospect.members),
     };
+
     let bytes = draft.size();
     if bytes > MAX_DRAFT_BYTES {
         return Err(Lack::RecordSize { bytes });

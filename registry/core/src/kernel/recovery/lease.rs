@@ -1,9 +1,12 @@
-//! The lease of a cluster as evidence of which store is the newest.
+//! Uses the registry's lease as evidence of which store is the newest.
 //!
-//! Where an engine may start the registry elsewhere, one start at a time holds a lease. It names the newest ballot of
-//! the start that acted last, and a ballot sends no directive before the lease names it. So a start whose store knows
-//! the named ballot has the newest store, however few of the validators are left that have met an earlier start. Any
-//! other start has a copy, and waits for an operator.
+//! Where a runtime may start the registry on another machine, only one start at a time holds the
+//! lease. The lease names the newest ballot of the start that acted last, and no directive of a
+//! ballot is sent before the lease names that ballot.
+//!
+//! So a start whose store knows the named ballot has the newest store, and may recover even if few
+//! validators are left to confirm that. Any other start has an outdated copy of the store, and
+//! waits for an operator.
 
 use axolotl_common::{ValidatorSet, recovery::Ballot, registry_api::RecoveryPhase};
 
@@ -16,81 +19,90 @@ pub(super) enum Lease {
     /// No lease is needed, or this start has not held it yet.
     #[default]
     Absent,
-    /// It names no ballot: no registry has acted since it was made.
+    /// The lease names no ballot, because no registry has acted since it was created.
     Blank,
-    /// It names this ballot. Attempt 0 stands for a start that has opened none.
+    /// The lease names this ballot. Attempt 0 stands for a start that has opened no ballot.
     Names(Ballot),
 }
 
 impl Recovery {
-    /// Handles the ballot that the lease names while this start holds it. Returns the one that it should name; `None`
-    /// while this store may not be the newest.
+    /// Records the ballot that the lease names while this start holds it. Returns the ballot that
+    /// the lease should name from now on, or `None` while this store may not be the newest.
     pub fn read_lease(
         &mut self,
-        set: Option<&ValidatorSet>,
-        named: Option<Ballot>,
+        validators: Option<&ValidatorSet>,
+        ballot_in_lease: Option<Ballot>,
     ) -> Option<Ballot> {
-        self.lease = named.map_or(Lease::Blank, Lease::Names);
+        self.lease = ballot_in_lease.map_or(Lease::Blank, Lease::Names);
+
         let start = self.start()?;
         if self.memory.ledger.provenance.is_unconfirmed() {
             return None;
         }
-        let is_newest = match named {
-            Some(_) => self.newer_store().is_none(),
-            // As without a lease: a quorum has met this start, or it goes on with a recovery.
-            None => self.is_open() || self.is_unmet(set?, start).is_none(),
+
+        let is_newest_store = if ballot_in_lease.is_some() {
+            self.newer_store().is_none()
+        } else {
+            // A blank lease proves nothing, so the rule without a lease applies: this start must be
+            // continuing a recovery, or have been accepted by a quorum.
+            self.is_open() || self.is_unmet(validators?, start).is_none()
         };
-        let next = self.memory.ledger.next(start);
-        let newest = Ballot {
-            attempt: next.attempt - 1,
-            ..next
+
+        let next_ballot = self.memory.ledger.next(start);
+        let newest_own_ballot = Ballot {
+            attempt: next_ballot.attempt - 1,
+            ..next_ballot
         };
-        is_newest.then_some(newest)
+        is_newest_store.then_some(newest_own_ballot)
     }
 
-    /// As [`Self::read_lease`], for a lease that lies beside the nodes' data on one machine. It `counts` only while every
-    /// validator runs there. One of another store proves nothing: then a quorum must meet this start, as without a lease.
+    /// Works like [`Self::read_lease`], for a lease that is kept beside the nodes' data on one
+    /// machine. Such a lease is evidence only while every validator runs on that machine.
+    ///
+    /// A lease that another store wrote is treated as blank. A quorum must then accept this start,
+    /// as if there were no lease.
     pub fn read_local_lease(
         &mut self,
-        set: Option<&ValidatorSet>,
-        named: Option<Ballot>,
-        counts: bool,
+        validators: Option<&ValidatorSet>,
+        ballot_in_lease: Option<Ballot>,
+        runs_all_validators: bool,
     ) -> Option<Ballot> {
-        self.lease_counts = counts && !mutant!(LocalLeaseIgnored);
-        let known = named.filter(|ballot| self.knows(ballot));
-        self.read_lease(set, known)
+        self.lease_counts = runs_all_validators && !mutant!(LocalLeaseIgnored);
+        let known_ballot = ballot_in_lease.filter(|ballot| self.store_knows(ballot));
+        self.read_lease(validators, known_ballot)
     }
 
-    fn knows(&self, ballot: &Ballot) -> bool {
+    /// Returns whether the store knows the start and the attempt of a ballot from the lease.
+    fn store_knows(&self, ballot: &Ballot) -> bool {
         let DurableRecoveryState { starts, ledger, .. } = &self.memory;
         starts.contains(&ballot.start) && (ballot.attempt == 0 || ledger.knows(ballot))
     }
 
-    /// Returns the ballot that the lease names, if this store does not know it. A take-over goes on from whatever there
-    /// was.
+    /// Returns a reason to wait if the lease names a ballot that this store does not know. There is
+    /// none during a takeover, because the operator has then decided that this store continues.
     pub(super) fn newer_store(&self) -> Option<Summary> {
         let Lease::Names(ballot) = self.lease else {
             return None;
         };
-        let takes_over = self
-            .memory
-            .ledger
-            .intent
-            .is_some_and(|intent| intent.take_over);
-        let is_newest = self.knows(&ballot) || takes_over || mutant!(NewerStoreIgnored);
-        (!is_newest).then_some(Summary::NewerStore { ballot })
+
+        let intent = self.memory.ledger.intent;
+        let is_taking_over = intent.is_some_and(|intent| intent.take_over);
+        if self.store_knows(&ballot) || is_taking_over || mutant!(NewerStoreIgnored) {
+            return None;
+        }
+        Some(Summary::NewerStore { ballot })
     }
 
-    /// Whether directives of a ballot may be sent.
+    /// Returns whether directives of `ballot` may be sent: the lease names it, or there is none.
     pub(super) fn is_named(&self, ballot: Ballot) -> bool {
-        [Lease::Absent, Lease::Names(ballot)].contains(&self.lease)
+        self.lease == Lease::Absent || self.lease == Lease::Names(ballot)
     }
 
-    /// Waits until the lease names the ballot of the recovery under way.
-    pub(super) fn await_lease(&mut self, seen: &ClusterView<'_>) -> RecoveryStep {
+    /// Waits until the lease names the ballot of the open recovery.
+    pub(super) fn await_lease(&mut self, cluster: &ClusterView<'_>) -> RecoveryStep {
         match self.newer_store() {
-            Some(why) => self.show_stranger(seen, &why),
-            None => self.show(seen, RecoveryPhase::Surveying, &Summary::QuorumMissing),
+            Some(reason) => self.show_stranger(cluster, &reason),
+            None => self.show(cluster, RecoveryPhase::Surveying, &Summary::QuorumMissing),
         }
         RecoveryStep::Rest
     }

@@ -1,25 +1,37 @@
-//! Recovery from a lost quorum: a pure state machine from observations and the store to one step at a time.
+//! Recovery from a lost quorum: a pure state machine that turns the observed cluster and the store
+//! into one step at a time. `docs/recovery.md` has the theory, and `model/` the checked rules.
+//!
+//! # Terms
+//! - A *start* is one run of the registry process. The store lists all its starts. A node
+//!   *accepts* a start ([`Directive::Meet`]) only if that list contains the last start that the
+//!   node accepted. This exposes a registry that runs on an outdated copy of the store.
+//! - A *ballot* identifies one attempt at a recovery within a start. The *intent* is the stored
+//!   description of that attempt. A recovery is *open* while the store has an intent.
+//! - A *seal* is a validator's irreversible promise to stop voting in an epoch. Its *statement*
+//!   then reports its head and lock. In a *dry run* it returns a *preview* of that statement.
+//! - A *draft* is the unsigned recovery record. Nodes *stage* it on disk, and acknowledge that.
+//! - A *takeover* is an operator's decision that this registry replaces a lost one.
 //!
 //! ```text
-//!  quorum lost ─> probe ─> intent, durable ─> survey (dry run) ─> seal, durable ─> draft ─> stage ─> record, durable
-//!                   │            │ a quorum is back                   │ a quorum of unsealed members is back
-//!                   └ waits      └────────────> given up              └──> asked again, then given up
+//!  quorum lost ─> probe ─> intent* ─> dry run ─> seal* ─> draft ─> stage ─> record*     * durable
+//!                   │         │ a quorum is back   │ a quorum of unsealed members is back
+//!                   └ waits   └──> given up        └──> counted, then given up
 //! ```
 //!
 //! # Guarantees
-//! - A step either makes one write or sends directives. Directives follow what was written, so a crash
-//!   between any two steps leaves nothing outside that the store does not know.
-//! - No node seals while a quorum of unsealed members is alive, or unless the record could be signed with the
-//!   statements that all would make.
-//! - Every start of the registry uses its own ballots. With fewer than a quorum it opens none, unless a
-//!   quorum of the epoch has met it, its store holds an intent of a start that was met, or a lease shows that its
-//!   store is the newest.
+//! - A step either makes one write or sends directives. Directives only follow what was written, so
+//!   after a crash between any two steps the store knows everything that nodes were asked to do.
+//! - No node seals while a quorum of unsealed members is alive, nor before the previews show that
+//!   the record could be signed.
+//! - Every start uses its own ballots. It opens one only if a quorum of the epoch has accepted the
+//!   start, the store holds the intent of an earlier start that was accepted, or a lease shows that
+//!   the store is the newest.
 //! - A record is written once for its number, and only under the newest ballot of the store.
 //!
 //! # Parts
-//! [`DurableRecoveryState`](crate::types::recovery_state::DurableRecoveryState) is the stored part. [`Recovery`] adds what is lost in a crash: answers, the current draft,
-//! acknowledgements. [`ClusterView`] is the cluster at one moment. `docs/recovery.md` has the theory, `model/` the
-//! checked rules.
+//! [`DurableRecoveryState`](crate::types::recovery_state::DurableRecoveryState) is the stored part.
+//! [`Recovery`] adds what a crash loses: answers, the current draft and acknowledgements.
+//! [`ClusterView`] is the cluster at one moment.
 
 mod answers;
 mod attempt;
@@ -55,36 +67,36 @@ pub use self::{
     machine::Recovery,
     operator::Granted,
     report::{Advice, Lack, Objection, Summary},
-    shown::Shown,
 };
 
-/// A directive without an answer is sent again after this time.
+/// Interval at which a directive to seal, or to preview a seal, is repeated.
 pub const ASK_AGAIN: Duration = Duration::from_secs(1);
-/// The same for a dry run that a veto holds up although exits are proven: that veto is about to end.
+/// Interval at which the dry run is repeated while a node vetoes the seal, although the missing
+/// validators are proven to have exited. It is short, because such a veto is about to end.
 pub const ASK_SOON: Duration = Duration::from_millis(200);
-/// An answer that has not come within this time is no longer waited for.
+/// How long the recovery waits for a node's answer to a directive.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// The statement that a member would make is valid for this long.
+/// How long the preview of a member's statement counts in the dry run.
 pub const SURVEY_LIFETIME: Duration = Duration::from_secs(5);
-/// A draft without a new acknowledgement for this long is given up for one of a higher ballot.
+/// A draft that gets no new acknowledgement for this long is given up, and a higher ballot opened.
 pub const STAGING_GRACE: Duration = Duration::from_secs(15);
-/// A report that a block is not decided is shown for this long, unless the block comes.
+/// How long the status shows a node's report of an undecided height, unless the block arrives.
 pub const REPORT_SHOWN: Duration = Duration::from_secs(30);
-/// A node that has not confirmed this start is notified of it again after this time.
+/// Interval at which this start is introduced again to a node that has not confirmed it.
 pub const MEET_AGAIN: Duration = Duration::from_secs(5);
-/// Most nodes whose answers are kept: all that may be on record, members or not.
+/// Limit on the nodes whose answers are kept: all that can be registered, members or not.
 pub const MAX_ANSWERING: usize = crate::MAX_NODES_KNOWN;
 
-/// Epochs and records as the registry knows them.
+/// The epochs and records that the registry knows.
 #[derive(Clone, Copy, Debug)]
 pub struct Epochs<'a> {
-    /// The chain.
+    /// Identity of the chain.
     pub chain: ChainRef,
     /// Height of the genesis block.
     pub origin: Origin,
-    /// The set of every record that was ever signed.
+    /// The validator set of every record that was ever signed.
     pub sets: &'a ValidatorSets,
-    /// Height and hash of every block that a record of this authority made final.
+    /// Height and hash of every block that a recovery or forced record in the store made final.
     pub bases: &'a BTreeSet<(Height, Hash)>,
     /// The epoch in force.
     pub in_force: Epoch,
@@ -99,7 +111,7 @@ pub struct Epochs<'a> {
 }
 
 impl Epochs<'_> {
-    /// Returns the highest number that was ever signed.
+    /// Returns the highest number of any record that was ever signed.
     pub fn newest(&self) -> Epoch {
         self.sets
             .keys()
@@ -108,7 +120,8 @@ impl Epochs<'_> {
             .unwrap_or(self.in_force)
     }
 
-    /// Whether nodes that staged this draft acknowledge no other one, because the owners chose `byzantine`.
+    /// Returns whether nodes that have staged this draft will acknowledge no other one. That is the
+    /// case for a recovery record if the owners chose the `byzantine` fault model.
     pub fn binds(&self, draft: &EpochRecord) -> bool {
         draft.kind == RecordKind::Recovery
             && self
@@ -122,10 +135,10 @@ impl Epochs<'_> {
     }
 }
 
-/// A node at one moment.
+/// What a recovery knows about one node at one moment.
 #[derive(Clone, Debug)]
 pub struct NodeView {
-    /// The node as a record would name it.
+    /// The node's label, key and volume, as a record would list them.
     pub member: Member,
     /// Number of the node's control stream; 0 when none is open.
     pub stream: u64,
@@ -137,14 +150,14 @@ pub struct NodeView {
     pub candidate: bool,
     /// Whether an operator decided that the node may not become a validator.
     pub revoked: bool,
-    /// Whether the node has caught up.
+    /// Whether the node is a candidate that has caught up.
     pub level: bool,
     /// Height of the node's last block.
     pub height: Height,
 }
 
 impl NodeView {
-    /// Whether a directive reaches the node, as far as is known.
+    /// Returns whether a directive would reach the node, as far as the registry knows.
     pub fn is_reachable(&self) -> bool {
         self.heard && self.stream != 0
     }
@@ -155,76 +168,81 @@ impl NodeView {
     }
 }
 
-/// The cluster at one moment.
+/// What a recovery knows about the cluster at one moment.
 #[derive(Clone, Debug)]
 pub struct ClusterView<'a> {
-    /// Epochs and records.
+    /// The epochs and records in the store.
     pub epochs: Epochs<'a>,
     /// Registered nodes whose volume can be trusted, by key.
     pub nodes: BTreeMap<PublicKey, NodeView>,
-    /// Validators that answer, and must not vote.
+    /// Validators that answer, but must not vote.
     pub unfit: Vec<NodeId>,
     /// The highest position that the chain is known to have reached.
     pub frontier: Option<Frontier>,
     /// What the owners of the seats have signed about their nodes.
     pub endorsements: Endorsements,
-    /// How far survivors are trusted.
+    /// Whether survivors are assumed to report honestly (`RECOVERY_TRUST`).
     pub trust: FaultModel,
-    /// Decides the advice.
+    /// The kind of deployment, which determines the commands in advice to the operator.
     pub platform: Platform,
-    /// Whether the runtime proves that too many validators have exited for a quorum: then there is no probe.
+    /// Whether the runtime proves that too many validators have exited to leave a quorum. The probe
+    /// is then skipped.
     pub exits_proven: bool,
-    /// Whether validators that are being restarted would complete a quorum: then the probe goes on.
+    /// Whether validators that are being restarted would complete a quorum. The probe then
+    /// continues.
     pub awaits_restarts: bool,
-    /// Whether this process is too young to know that a quorum is missing. It changes only what is shown.
+    /// Whether this process started too recently to know that the quorum is lost. This affects only
+    /// the status.
     pub awaits_heartbeats: bool,
-    /// Whether more replacements will be ready without a person. It changes only what is shown.
+    /// Whether more replacements will become ready without an operator's help. This affects only
+    /// the status.
     pub expects_nodes: bool,
-    /// Why the registry must not act at all: cut off, an older store, a shutdown.
+    /// Why the registry must not act at all, such as a partition, an outdated store or a shutdown.
     pub fence: Option<Fence>,
 }
 
 /// A write that must be durable before anything else happens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecoveryWrite {
-    /// Intent and ballots.
+    /// Replaces the stored intent and ballots.
     Ledger(BallotState),
-    /// A sealed member's signed statement.
+    /// Stores a sealed member's signed statement.
     Statement(Box<SignedStatement>),
-    /// A recovery or forced record that the store lacks.
+    /// Stores a recovery or forced record that a node reported and the store lacks.
     Adopt(Box<SignedRecord>),
-    /// A planned record that the store lacks, and that the nodes found in the block which they staged. It replaces any other
-    /// record of its number.
+    /// Stores a planned record that the store lacks, and that the nodes found in the block which
+    /// they staged. It replaces any other record with its number.
     Carried(Box<SignedRecord>),
-    /// The record, once per number, under this ballot only; closes the intent.
+    /// Signs and stores the recovery's record, at most once per number, and closes the intent.
     Record {
         /// Must be the newest ballot of the store, or nothing is written.
         ballot: Ballot,
-        /// The draft.
+        /// The record to sign.
         draft: Box<EpochRecord>,
         /// Acknowledgements of the nodes that staged the draft.
         acknowledgements: Vec<Acknowledgement>,
     },
-    /// A planned record with the same members under the next number.
+    /// Signs a planned record with the same members under the next number, so that members that
+    /// sealed the current epoch can vote again.
     Propose {
         /// The members in force.
         members: Vec<Member>,
     },
 }
 
-/// The next step.
+/// What the caller of [`Recovery::step`] must do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecoveryStep {
-    /// Nothing to do.
+    /// Nothing, until an input arrives or time passes.
     Rest,
-    /// Make this change durable, [apply](Recovery::apply) it, and ask again.
+    /// Make this change durable, [apply](Recovery::apply) it, and ask for the next step.
     Write {
-        /// The change.
+        /// The change to the store.
         change: RecoveryWrite,
-        /// What the step is reported as.
+        /// The event that reports the step to operators.
         milestone: Milestone,
     },
-    /// Send these directives.
+    /// Send each directive to the node with that key.
     Send(Vec<(PublicKey, Directive)>),
 }
 

@@ -1,72 +1,78 @@
-//! Operators' decisions about a recovery: what they allow, and when they are refused.
+//! Grants or refuses an operator's decision about a recovery: a takeover, or accepting data loss.
 
 use std::collections::BTreeSet;
 
 use axolotl_common::{
-    Decision, ValidatorSet,
+    Approval, Decision, EpochRecord, ValidatorSet,
     membership::Member,
     recovery::{RegistryStart, StartId, min_survivors},
     registry_api::RecoverRequest,
 };
 
-use super::{ClusterView, NodeView, machine::Recovery};
+use super::{ClusterView, Epochs, NodeView, machine::Recovery};
 use crate::types::{
     milestone::Milestone,
     recovery_state::{BallotState, RecoveryIntent, StoreProvenance},
     refusal::RecoveryRefusal,
 };
 
-/// The start of what an operator decided. All of it must be durable at once, before anything is sent.
+/// The changes to the store that carry out an operator's decision. They must become durable in one
+/// write, before any directive is sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Granted {
-    /// Starts to be added to the list, the last one being that of this process; empty when the start does not
-    /// change.
+    /// Starts to add to the store's list; the last one is the new start of this process. Empty if
+    /// the process keeps its start.
     pub starts: Vec<RegistryStart>,
-    /// Intent and ballots.
+    /// The new intent and ballots.
     pub ledger: BallotState,
-    /// What the decision is reported as.
+    /// The event that reports the decision.
     pub milestone: Milestone,
 }
 
 impl Recovery {
-    /// Judges `POST /recover`. `fresh` names a new start, should one be needed.
+    /// Decides on a `POST /recover`. `new_start_id` is used if this process must continue as a new
+    /// start.
     ///
     /// # Errors
     /// Returns why the decision is refused.
     pub fn grant(
         &self,
-        seen: &ClusterView<'_>,
+        cluster: &ClusterView<'_>,
         request: &RecoverRequest,
-        fresh: StartId,
+        new_start_id: StartId,
     ) -> Result<Granted, RecoveryRefusal> {
+        // The request must ask for exactly one of the two decisions.
         if request.accept_data_loss == request.take_over {
             return Err(RecoveryRefusal::OneThing);
         }
-        let (set, start) = seen
-            .epochs
-            .governing()
-            .zip(self.start())
-            .ok_or(RecoveryRefusal::NoChain)?;
+
+        let epochs = &cluster.epochs;
+        let set = epochs.governing().ok_or(RecoveryRefusal::NoChain)?;
+        let start = self.start().ok_or(RecoveryRefusal::NoChain)?;
         let in_force = set.epoch();
         if request.epoch != in_force {
             let named = request.epoch;
             return Err(RecoveryRefusal::Epoch { named, in_force });
         }
-        if let Some(epoch) = seen.epochs.signed {
+        if let Some(epoch) = epochs.signed {
             return Err(RecoveryRefusal::RecordSigned { epoch });
         }
-        // A store that is older than the chain cannot continue it, no matter who allows it.
-        if let Some(fence) = &seen.fence {
+
+        // An operator cannot override a fence: a store that is older than the chain, for example,
+        // is unable to continue it.
+        if let Some(fence) = &cluster.fence {
             return Err(RecoveryRefusal::Fenced(fence.clone()));
         }
+
         if request.take_over {
-            return self.grant_take_over(seen, set, start, fresh);
+            return self.grant_takeover(cluster, set, start, new_start_id);
         }
-        let mut granted = self.grant_loss(seen, set, start, fresh)?;
-        let forced = granted.ledger.intent.is_some_and(|intent| intent.forced);
-        if forced {
-            let (epochs, approvals) = (&seen.epochs, &request.approvals);
-            let decision = Decision::DataLoss { epoch: in_force };
+        let mut granted = self.grant_data_loss(cluster, set, start, new_start_id)?;
+
+        // A forced record also needs the approval of the offline keys or owners, if there are any.
+        let is_forced = granted.ledger.intent.is_some_and(|intent| intent.forced);
+        if is_forced {
+            let approvals = &request.approvals;
             if !epochs
                 .authorities
                 .accepts_loss(&epochs.chain, set, approvals)
@@ -76,181 +82,182 @@ impl Recovery {
                     timeline: None,
                 });
             }
-            // One of each holder and owner: with more, nodes would take the record for a padded one.
-            let offline = epochs
-                .authorities
-                .offline_keys
-                .iter()
-                .flat_map(|offline| &offline.keys);
-            let owners = set.ownership().into_iter().flat_map(|owned| &owned.owners);
-            let holders = offline.chain(owners.map(|owner| &owner.key));
-            let valid = holders.filter_map(|key| {
-                approvals
-                    .iter()
-                    .find(|a| a.key == *key && a.verify(&epochs.chain, &decision))
-            });
-            granted.ledger.approvals = valid.copied().collect();
+            granted.ledger.approvals = valid_data_loss_approvals(epochs, set, approvals);
         }
         Ok(granted)
     }
 
-    /// Checks that the offline keys, if there are any, have appointed an authority of this `generation` after the one that
-    /// the validators obey.
+    /// Checks, on a chain with offline keys, that this registry's authority is of a later
+    /// `generation` than the one obeyed by the validators that refuse this registry.
     ///
     /// # Errors
     /// [`RecoveryRefusal::NotAppointed`].
     pub fn check_appointed(
         &self,
-        seen: &ClusterView<'_>,
+        cluster: &ClusterView<'_>,
         generation: u64,
     ) -> Result<(), RecoveryRefusal> {
-        let Some(set) = seen
-            .epochs
-            .governing()
-            .filter(|_| seen.epochs.authorities.offline_keys.is_some())
-        else {
+        let Some(set) = cluster.epochs.governing() else {
             return Ok(());
         };
-        let answers = set
+        if cluster.epochs.authorities.offline_keys.is_none() {
+            return Ok(());
+        }
+
+        let is_unknown_start = |start| !self.memory.starts.contains(&start);
+        let mut obeyed_generations: Vec<u64> = set
             .members()
             .iter()
-            .filter_map(|member| self.answers.of(&member.public_key));
-        let refusing = answers.filter(|said| {
-            said.met
-                .is_some_and(|met| !self.memory.starts.contains(&met))
-        });
-        let mut obeyed: Vec<u64> = refusing.map(|said| said.generation).collect();
-        obeyed.sort_unstable();
-        // Liars must not be able to demand a generation that nobody can exceed.
-        let liars = set.rule().byzantine_faults(set.len());
-        let last = obeyed.into_iter().rev().nth(liars).unwrap_or_default();
-        match generation > last {
-            true => Ok(()),
-            false => Err(RecoveryRefusal::NotAppointed {
-                generation: last.saturating_add(1),
-            }),
+            .filter_map(|member| self.answers.of(&member.public_key))
+            .filter(|answers| answers.met.is_some_and(is_unknown_start))
+            .map(|answers| answers.generation)
+            .collect();
+        obeyed_generations.sort_unstable();
+
+        // Skip as many of the highest generations as validators can be Byzantine. Otherwise one of
+        // them could block every takeover by reporting a generation that cannot be exceeded.
+        let max_faulty = set.rule().byzantine_faults(set.len());
+        let obeyed_generation = obeyed_generations
+            .into_iter()
+            .rev()
+            .nth(max_faulty)
+            .unwrap_or_default();
+        if generation <= obeyed_generation {
+            return Err(RecoveryRefusal::NotAppointed {
+                generation: obeyed_generation.saturating_add(1),
+            });
         }
+        Ok(())
     }
 
-    fn is_stranger(&self, set: &ValidatorSet, start: RegistryStart) -> bool {
-        let going_on = self.memory.ledger.intent.is_some();
-        let foreign = self.answers.foreign_ballot(&self.memory, set).is_some();
-        self.answers.refusing(&self.memory, set).next().is_some()
-            || foreign
+    /// Returns whether anything suggests that another registry has, or had, a newer store.
+    fn may_have_outdated_store(&self, set: &ValidatorSet, start: RegistryStart) -> bool {
+        let is_refused_by_a_member = self.answers.refusing(&self.memory, set).next().is_some();
+        let has_unknown_ballot = self.answers.foreign_ballot(&self.memory, set).is_some();
+
+        // A start that continues an open recovery does not have to be accepted by a quorum.
+        is_refused_by_a_member
+            || has_unknown_ballot
             || self.memory.ledger.provenance.is_unconfirmed()
             || self.newer_store().is_some()
-            || (self.is_unmet(set, start).is_some() && !going_on)
+            || (self.is_unmet(set, start).is_some() && !self.is_open())
     }
 
-    fn grant_take_over(
+    fn grant_takeover(
         &self,
-        seen: &ClusterView<'_>,
+        cluster: &ClusterView<'_>,
         set: &ValidatorSet,
         start: RegistryStart,
-        fresh: StartId,
+        new_start_id: StartId,
     ) -> Result<Granted, RecoveryRefusal> {
-        if !self.is_stranger(set, start) {
+        if !self.may_have_outdated_store(set, start) {
             return Err(RecoveryRefusal::NotRefused);
         }
-        let answers = |member: &&Member| {
-            let said = self.answers.of(&member.public_key);
-            self.reach.contains_key(&member.public_key) && said.is_some_and(|s| s.met.is_some())
-        };
-        let blank = self.blank(seen, start);
+
+        let base_intent = self.open_or_new_intent(cluster, start);
+        let newest_planned = cluster.epochs.planned.unwrap_or_default();
         let intent = RecoveryIntent {
-            epoch: seen.epochs.planned.unwrap_or_default().max(blank.epoch),
-            ..blank
+            epoch: newest_planned.max(base_intent.epoch),
+            take_over: true,
+            ..base_intent
         };
-        let answering = |set: &ValidatorSet| set.members().iter().filter(answers).count();
-        for set in Self::concerned(seen, &intent) {
-            let (have, n, needed) = (answering(set), set.len(), set.quorum());
-            if have < needed {
-                return Err(RecoveryRefusal::TooFewAnswer { have, n, needed });
+
+        // A quorum of every set to be sealed must answer. If the lost registry signed a record, any
+        // quorum includes a member that staged its draft.
+        let is_answering = |member: &&Member| {
+            let key = &member.public_key;
+            let answers = self.answers.of(key);
+            self.reach.contains_key(key) && answers.is_some_and(|answers| answers.met.is_some())
+        };
+        let count_answering =
+            |set: &ValidatorSet| set.members().iter().filter(is_answering).count();
+        for set_to_seal in Self::concerned(cluster, &intent) {
+            let answering = count_answering(set_to_seal);
+            if answering < set_to_seal.quorum() {
+                return Err(RecoveryRefusal::TooFewAnswer {
+                    have: answering,
+                    n: set_to_seal.len(),
+                    needed: set_to_seal.quorum(),
+                });
             }
         }
-        let granted = Milestone::TakeOverGranted {
-            answering: answering(set),
+
+        let milestone = Milestone::TakeOverGranted {
+            answering: count_answering(set),
             validators: set.len(),
         };
-        Ok(self.as_new_start(
-            seen,
-            RecoveryIntent {
-                take_over: true,
-                ..intent
-            },
-            fresh,
-            granted,
-        ))
+        Ok(self.grant_as_new_start(cluster, intent, new_start_id, milestone))
     }
 
-    fn grant_loss(
+    /// Grants a request to accept data loss. If the survivors are enough as long as none of them
+    /// lies, the recovery is not forced: it only waives the margin of `RECOVERY_TRUST`.
+    fn grant_data_loss(
         &self,
-        seen: &ClusterView<'_>,
+        cluster: &ClusterView<'_>,
         set: &ValidatorSet,
         start: RegistryStart,
-        fresh: StartId,
+        new_start_id: StartId,
     ) -> Result<Granted, RecoveryRefusal> {
-        let (n, quorum) = (set.len(), set.quorum());
-        let alive = self.alive(seen, set);
+        let n = set.len();
+        let quorum = set.quorum();
+        let alive = self.alive(cluster, set);
         if alive >= quorum {
             return Err(RecoveryRefusal::QuorumLives { alive, n, quorum });
         }
-        let reached = |member: &&Member| {
-            let facts = seen.nodes.get(&member.public_key);
-            facts.is_some_and(NodeView::is_reachable)
-        };
-        if !set.members().iter().any(|member| reached(&member)) {
+
+        let has_reachable_member = set.members().iter().any(|member| {
+            let node = cluster.nodes.get(&member.public_key);
+            node.is_some_and(NodeView::is_reachable)
+        });
+        if !has_reachable_member {
             return Err(RecoveryRefusal::NobodyReached { n });
         }
-        let survivors = self.present(seen, set);
+
+        let survivors = self.present(cluster, set);
         let needed = min_survivors(set);
-        let stranger = self.is_stranger(set, start);
-        let accepted = Milestone::LossAccepted {
+        let may_have_outdated_store = self.may_have_outdated_store(set, start);
+        let loss_accepted = Milestone::LossAccepted {
             survivors,
             validators: n,
             needed,
-            contested: stranger,
+            contested: may_have_outdated_store,
         };
-        let intent = self.blank(seen, start);
-        if stranger {
+        let base_intent = self.open_or_new_intent(cluster, start);
+
+        // The survivors may refuse this store, so the decision includes a takeover.
+        if may_have_outdated_store {
             let intent = RecoveryIntent {
                 take_over: true,
                 forced: true,
                 sealing: true,
-                ..intent
+                ..base_intent
             };
-            return Ok(self.as_new_start(seen, intent, fresh, accepted));
+            return Ok(self.grant_as_new_start(cluster, intent, new_start_id, loss_accepted));
         }
-        // A take-over continues with the draft that an earlier registry staged; where that cannot be
-        // completed, accepting a loss of data is the only way. The same holds if too few members of a locked record survive.
-        let is_stuck = intent.take_over
-            || self.lacks_blocks
-            || self
-                .answers
-                .highest_staged(|draft| seen.epochs.binds(draft))
-                .is_some()
-            || self.locked(seen).is_some_and(|signed| {
-                let planned = ValidatorSet::new(&seen.epochs.chain, &signed.record, set.rule());
-                self.present(seen, &planned) < min_survivors(&planned)
-            });
-        if self.too_few(seen, set).is_none() && !is_stuck {
+
+        let may_be_stuck = self.may_be_stuck_despite_survivors(cluster, set, &base_intent);
+        if self.too_few(cluster, set).is_none() && !may_be_stuck {
             return Err(RecoveryRefusal::ConditionHolds {
                 survivors,
                 n,
                 needed,
             });
         }
-        let consent = survivors >= needed && !is_stuck;
+
+        // A forced recovery skips the dry run, and seals at once.
+        let only_waives_margin = survivors >= needed && !may_be_stuck;
+        let forced = !only_waives_margin;
         let intent = RecoveryIntent {
             ballot: self.memory.ledger.next(start),
-            consent,
-            forced: !consent,
-            sealing: !consent || intent.sealing,
-            ..intent
+            consent: only_waives_margin,
+            forced,
+            sealing: forced || base_intent.sealing,
+            ..base_intent
         };
-        let milestone = match consent {
-            true => Milestone::SurvivorsTrusted { survivors, needed },
-            false => accepted,
+        let milestone = if only_waives_margin {
+            Milestone::SurvivorsTrusted { survivors, needed }
+        } else {
+            loss_accepted
         };
         Ok(Granted {
             starts: Vec::new(),
@@ -259,12 +266,42 @@ impl Recovery {
         })
     }
 
-    /// Returns the intent under way, or a new one.
-    fn blank(&self, seen: &ClusterView<'_>, start: RegistryStart) -> RecoveryIntent {
-        let ledger = &self.memory.ledger;
-        let epochs = &seen.epochs;
-        ledger.intent.unwrap_or(RecoveryIntent {
-            ballot: ledger.next(start),
+    /// Returns whether the recovery may be impossible without data loss, even if `set` has enough
+    /// survivors.
+    fn may_be_stuck_despite_survivors(
+        &self,
+        cluster: &ClusterView<'_>,
+        set: &ValidatorSet,
+        intent: &RecoveryIntent,
+    ) -> bool {
+        if self.lacks_blocks {
+            return true;
+        }
+
+        // After a takeover, or with a binding draft, the recovery must complete the draft that was
+        // staged earlier. The members of that draft may be lost.
+        let is_binding = |draft: &EpochRecord| cluster.epochs.binds(draft);
+        if intent.take_over || self.answers.highest_staged(is_binding).is_some() {
+            return true;
+        }
+
+        // If the block to be adopted carries a planned record, that set needs enough survivors too.
+        self.locked(cluster).is_some_and(|signed| {
+            let planned_set = ValidatorSet::new(&cluster.epochs.chain, &signed.record, set.rule());
+            self.present(cluster, &planned_set) < min_survivors(&planned_set)
+        })
+    }
+
+    /// Returns the intent of the open recovery, or else that of a new automatic one.
+    fn open_or_new_intent(
+        &self,
+        cluster: &ClusterView<'_>,
+        start: RegistryStart,
+    ) -> RecoveryIntent {
+        let ballots = &self.memory.ledger;
+        let epochs = &cluster.epochs;
+        ballots.intent.unwrap_or(RecoveryIntent {
+            ballot: ballots.next(start),
             epoch: epochs.planned.unwrap_or(epochs.in_force),
             sealing: false,
             asking: false,
@@ -274,35 +311,75 @@ impl Recovery {
         })
     }
 
-    /// Returns an intent of a new start of this process. The counter of that start is above all known ones,
-    /// and its list holds all starts that nodes have met.
-    fn as_new_start(
+    /// Returns the changes that open `intent` under a new start of this process.
+    ///
+    /// The store adopts all starts and ballots that validators have reported, so that they no
+    /// longer refuse it. The new start has a higher counter than those, and so have its ballots.
+    fn grant_as_new_start(
         &self,
-        seen: &ClusterView<'_>,
+        cluster: &ClusterView<'_>,
         intent: RecoveryIntent,
-        fresh: StartId,
+        new_start_id: StartId,
         milestone: Milestone,
     ) -> Granted {
-        let (met, ballots) = self.answers.heard_of(&seen.epochs);
-        let known: BTreeSet<RegistryStart> = self.memory.starts.iter().copied().collect();
-        let highest = met.iter().chain(&known).map(|start| start.counter).max();
-        let start = RegistryStart {
-            counter: highest.unwrap_or_default() + 1,
-            id: fresh,
+        let (reported_starts, reported_ballots) = self.answers.heard_of(&cluster.epochs);
+        let stored_starts: BTreeSet<RegistryStart> = self.memory.starts.iter().copied().collect();
+        let highest_counter = reported_starts
+            .iter()
+            .chain(&stored_starts)
+            .map(|start| start.counter)
+            .max();
+        let new_start = RegistryStart {
+            counter: highest_counter.unwrap_or_default() + 1,
+            id: new_start_id,
         };
-        let mut ledger = self.memory.ledger.clone();
-        (ledger.provenance, ledger.lost_writes) = (StoreProvenance::Own, false);
-        for ballot in ballots {
-            ledger.note(ballot);
+
+        let mut ballots = self.memory.ledger.clone();
+        ballots.provenance = StoreProvenance::Own;
+        ballots.lost_writes = false;
+        for ballot in reported_ballots {
+            ballots.note(ballot);
         }
+
         let intent = RecoveryIntent {
-            ballot: ledger.next(start),
+            ballot: ballots.next(new_start),
             ..intent
         };
+        let unknown_starts = reported_starts.difference(&stored_starts).copied();
         Granted {
-            starts: met.difference(&known).copied().chain([start]).collect(),
-            ledger: ledger.with(intent),
+            starts: unknown_starts.chain([new_start]).collect(),
+            ledger: ballots.with(intent),
             milestone,
         }
     }
+}
+
+/// Selects at most one valid approval of data loss for each offline key and each owner. With more
+/// approvals than that, nodes would reject the record as padded.
+fn valid_data_loss_approvals(
+    epochs: &Epochs<'_>,
+    set: &ValidatorSet,
+    offered: &[Approval],
+) -> Vec<Approval> {
+    let offline_keys = epochs
+        .authorities
+        .offline_keys
+        .iter()
+        .flat_map(|offline| &offline.keys);
+    let owner_keys = set
+        .ownership()
+        .into_iter()
+        .flat_map(|ownership| &ownership.owners)
+        .map(|owner| &owner.key);
+
+    let decision = Decision::DataLoss { epoch: set.epoch() };
+    offline_keys
+        .chain(owner_keys)
+        .filter_map(|key| {
+            offered
+                .iter()
+                .find(|approval| approval.key == *key && approval.verify(&epochs.chain, &decision))
+        })
+        .copied()
+        .collect()
 }

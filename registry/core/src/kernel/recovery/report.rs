@@ -1,4 +1,5 @@
-//! Progress of a recovery: what is missing, and what an operator might do.
+//! The messages in the status of a recovery: what it is doing, what blocks it, and what an operator
+//! might do. The names of the variants and their fields are released as codes and data.
 
 use std::fmt;
 
@@ -13,7 +14,7 @@ use strum::{IntoStaticStr, VariantNames};
 
 use crate::types::{milestone::Staging, platform::Platform, reason::Fence, text::names};
 
-/// A node's objection to a directive.
+/// A node's reason for not carrying out a directive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Objection {
     /// Label of the node.
@@ -22,7 +23,7 @@ pub struct Objection {
     pub why: Notice,
 }
 
-fn object(f: &mut fmt::Formatter<'_>, objections: &[Objection]) -> fmt::Result {
+fn write_objections(f: &mut fmt::Formatter<'_>, objections: &[Objection]) -> fmt::Result {
     objections
         .iter()
         .try_for_each(|Objection { node, why }| write!(f, "; {node}: {why}"))
@@ -35,75 +36,75 @@ fn object(f: &mut fmt::Formatter<'_>, objections: &[Objection]) -> fmt::Result {
 pub enum Summary {
     /// The registry has just started, and too few validators have reported.
     AwaitingHeartbeats,
-    /// A quorum has been missing for a moment.
+    /// The quorum was lost recently, and may still return without a recovery.
     QuorumMissing,
-    /// A quorum answers, and no block comes.
+    /// A quorum of validators answers, but no blocks are decided.
     NoBlocks,
-    /// Validators have met a registry that this store does not know.
+    /// A validator has answered a ballot that this store does not know.
     UnknownBallot {
         /// Label of the validator.
         node: NodeId,
         /// The ballot that the validator answered.
         ballot: Ballot,
     },
-    /// Too few validators have met this start of the registry.
+    /// Too few validators have accepted this start of the registry to rule out a newer store.
     Unmet {
-        /// Validators that have met this start.
+        /// Number of validators that have accepted this start.
         met: usize,
-        /// Validators.
+        /// Size of the validator set.
         validators: usize,
-        /// Validators that must meet this start.
+        /// Number of validators that must accept this start.
         needed: usize,
     },
-    /// The lease of the cluster names a ballot that this store does not know.
+    /// The registry's lease names a ballot that this store does not know.
     NewerStore {
-        /// The ballot.
+        /// The ballot in the lease.
         ballot: Ballot,
     },
     /// No validator answers.
     NobodyAnswers,
     /// Validators answer, but with disks that cannot continue the chain.
     UnfitDisks {
-        /// Their labels.
+        /// Labels of those validators.
         nodes: Vec<NodeId>,
         /// The highest block that is known to be final.
         certified: Option<Height>,
     },
-    /// Too few validators are available.
+    /// Too few validators have survived for an automatic recovery.
     TooFew {
-        /// How many more are needed.
+        /// How many more survivors are needed.
         missing: usize,
-        /// Validators that are not available.
+        /// Validators that would count as survivors if they returned.
         absent: Vec<NodeId>,
     },
-    /// The registry checks whether a quorum is alive that has not sealed.
+    /// The registry is checking whether a quorum of unsealed validators is live again.
     CountingUnsealed {
-        /// Validators that report that they have not sealed.
+        /// Number of validators that report that they have not sealed.
         unsealed: usize,
-        /// Validators.
+        /// Size of the validator set.
         validators: usize,
     },
-    /// A take-over continues once a quorum has met this registry.
+    /// A takeover waits for a quorum to accept this start of the registry.
     TakingOver {
         /// The epoch whose validators are asked.
         epoch: Epoch,
-        /// Validators that have met this registry.
+        /// Number of validators that have accepted this start.
         met: usize,
-        /// Validators.
+        /// Size of the validator set.
         validators: usize,
-        /// Validators that must meet this registry.
+        /// Number of validators that must accept this start.
         needed: usize,
     },
-    /// Nodes that are to seal have not answered.
+    /// Some nodes have not yet answered the directive to seal.
     SealsMissing {
         /// Number of those nodes.
         missing: usize,
     },
-    /// The statements do not suffice yet.
+    /// The available statements and nodes do not suffice for a record.
     Lacking {
-        /// What is missing.
+        /// What blocks the recovery.
         lack: Lack,
-        /// Nodes that do not seal yet.
+        /// Nodes that refuse to seal, because the chain may still be alive.
         vetoes: Vec<Objection>,
     },
     /// The draft is being staged.
@@ -111,15 +112,15 @@ pub enum Summary {
         /// Progress of staging.
         #[serde(flatten)]
         staging: Staging,
-        /// Nodes that did not stage it.
+        /// Nodes that refused to stage the draft.
         refusals: Vec<Objection>,
     },
-    /// The record is signed.
+    /// The recovery's record is signed, but not yet in force.
     RecordSigned {
         /// Epoch of the record.
         epoch: Epoch,
     },
-    /// The registry does not act at all. The fence provides the code.
+    /// The registry must not act at all. The fence provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
     Fenced(Fence),
@@ -163,7 +164,7 @@ impl fmt::Display for Summary {
                 write!(f, "the disks of {} are damaged or old copies, and must not vote", names(nodes, ", "))?;
                 certified.map_or(Ok(()), |height| write!(f, "; the chain had reached block {height}"))
             }
-Self::TooFew { missing, absent } => {
+            Self::TooFew { missing, absent } => {
                 let names: Vec<&str> = absent.iter().map(NodeId::as_str).collect();
                 let names = names.join(", ");
                 match missing {
@@ -197,7 +198,7 @@ Self::TooFew { missing, absent } => {
             }
             Self::Staging { staging, refusals } => {
                 staging.fmt(f)?;
-                object(f, refusals)
+                write_objections(f, refusals)
             }
             Self::RecordSigned { epoch } => write!(
                 f,
@@ -208,72 +209,72 @@ Self::TooFew { missing, absent } => {
     }
 }
 
-/// Why the statements at hand do not suffice for a record.
+/// Why the available statements and nodes do not suffice for a recovery record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum Lack {
-    /// A handover is not allowed.
+    /// The statements do not meet the safety condition, or contradict one another.
     Obstacle {
-        /// The reason.
+        /// Code and text of the [`RecoveryObstacle`].
         why: Notice,
-        /// Whether validators contradict one another: that does not resolve by itself.
+        /// Whether validators contradict one another, which does not resolve by itself.
         contradiction: bool,
     },
     /// The survivors lack a block that is known to be final.
     FinalBlocks {
-        /// The highest such block.
+        /// Height of the highest block that is known to be final.
         certified: Height,
-        /// The block from which they would continue.
+        /// Height of the block from which the survivors would continue.
         base: Height,
     },
-    /// A later epoch is to be sealed too.
+    /// The record would succeed a later epoch than the ballot seals.
     EpochUnsealed {
         /// The later epoch.
         epoch: Epoch,
     },
     /// A validator holds a record or a draft that the store cannot verify.
     UnknownRecord {
-        /// The validator.
+        /// Label of the validator.
         node: NodeId,
         /// Number of the record.
         epoch: Epoch,
     },
-    /// More survivors might lie than is safe.
+    /// The recovery would tolerate fewer lying survivors than `RECOVERY_TRUST` requires.
     Margin {
-        /// Survivors.
+        /// Number of survivors.
         survivors: usize,
-        /// Validators.
+        /// Size of the validator set.
         validators: usize,
         /// How many of the survivors may lie without harm.
         margin: i64,
         /// Margin that `RECOVERY_TRUST` requires.
         needed: i64,
     },
-    /// Too few validators that sealed can be reached.
+    /// Too few sealed validators are reachable to acknowledge the draft.
     Acknowledgements {
-        /// Sealed validators that can be reached.
+        /// Number of sealed validators that are reachable.
         reachable: usize,
-        /// Validators that must acknowledge.
+        /// Number of sealed validators that must acknowledge.
         needed: usize,
     },
     /// The new validators would not form a quorum at once.
     Voting {
-        /// New validators that would vote at once.
+        /// Number of new validators that could vote at once.
         voting: usize,
-        /// New validators.
+        /// Size of the new validator set.
         validators: usize,
         /// Quorum of the new validators.
         quorum: usize,
     },
-    /// The new validators are fewer than the old ones.
+    /// Too few nodes exist to fill every seat of the old set.
     Replacements {
-        /// Nodes that must still register.
+        /// Number of nodes that must still register.
         missing: usize,
     },
     /// The record would be too large.
     RecordSize {
-        /// Bytes of the record.
+        /// Size of the record in bytes.
         bytes: usize,
     },
     /// Every node would refuse the draft.
@@ -284,7 +285,7 @@ pub enum Lack {
 }
 
 impl Lack {
-    /// Whether an operator has to act: the reason does not resolve by itself.
+    /// Returns whether an operator must investigate, because no returning or new node can help.
     pub(super) fn is_grave(&self) -> bool {
         match self {
             Self::Obstacle { contradiction, .. } => *contradiction,
@@ -372,20 +373,20 @@ impl fmt::Display for Lack {
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum Advice {
-    /// Bring validators back, or accept a loss.
+    /// Bring validators back, or accept data loss.
     BringBack {
-        /// Decides the advice.
+        /// The kind of deployment, which determines the commands in the advice.
         platform: Platform,
     },
     /// Bring validators back, or provide replacements.
     AddNodes,
     /// Make sure that only one registry is left.
     OneRegistry,
-    /// Keep the evidence.
+    /// Keep all volumes as evidence of Byzantine behaviour or a software fault.
     KeepEvidence,
-    /// Bring current disks back, or restore.
+    /// Bring back validators with up-to-date disks, or restore the chain.
     Restore {
-        /// Decides the advice.
+        /// The kind of deployment, which determines the commands in the advice.
         platform: Platform,
     },
 }

@@ -1,7 +1,8 @@
-//! Records that nodes report and the store lacks.
+//! Verifies epoch records that nodes report and the store lacks.
 //!
-//! The authority's signature proves nothing about them: a thief of the key can sign any record, also after the key was replaced.
-//! A record enters the store only with the signatures of validators that the store knows (decision 28).
+//! The authority's signature is not enough for such a record: a thief of the key can sign any
+//! record, even after the key was replaced. A record enters the store only with the signatures of
+//! validators that the store knows (decision 28).
 
 use axolotl_common::{
     Hash, Height, Round, SignedRecord, ValidatorSet,
@@ -9,19 +10,20 @@ use axolotl_common::{
         MAX_EPOCH_STEP, MAX_RECORD_BYTES, check_members, check_planned, leaves_room_for_recovery,
     },
     recovery::{
-        Statement, ValidatorSets, check_acknowledgements, check_draft,
+        StatedLock, Statement, ValidatorSets, check_acknowledgements, check_draft,
         check_governing_acknowledgements,
     },
 };
 
 use super::Epochs;
 
-/// The head and the lock in a validator's last statement.
+/// The head and the lock that a validator reported in its last statement or preview.
 #[derive(Clone, Debug)]
 pub(super) struct Position {
-    /// Head, then round of the lock: a recovery continues from the highest.
+    /// Height of the head, and round of the lock above it. A recovery continues from the validator
+    /// for which this pair is highest.
     pub(super) rank: (Height, Option<Round>),
-    /// The planned record in the locked block, if it may succeed the epoch in force.
+    /// The planned record in the locked block, if it is a valid successor of the epoch in force.
     pub(super) locked: Option<Box<SignedRecord>>,
 }
 
@@ -32,65 +34,93 @@ pub(super) fn is_oversized(signed: &SignedRecord) -> bool {
 
 impl Epochs<'_> {
     /// Returns the validators of the record with this hash.
-    pub(super) fn set_of(&self, record: Hash) -> Option<&ValidatorSet> {
-        self.sets.values().rfind(|set| set.record_hash() == record)
+    pub(super) fn set_of(&self, record_hash: Hash) -> Option<&ValidatorSet> {
+        self.sets
+            .values()
+            .rfind(|set| set.record_hash() == record_hash)
     }
 
-    /// Returns whether known validators have sealed and acknowledged for a recovery or forced record, as nodes require.
+    /// Returns whether a recovery or forced record has the statements and acknowledgements that
+    /// nodes require, signed by validators that this store knows.
     pub(super) fn proves(&self, signed: &SignedRecord) -> bool {
-        let (chain, record) = (&self.chain, &signed.record);
-        let old = self.set_of(record.succeeds);
-        let Some(old) = old.filter(|old| old.epoch() >= self.in_force) else {
+        let chain = &self.chain;
+        let record = &signed.record;
+
+        let Some(old_set) = self.set_of(record.succeeds) else {
             return false;
         };
-        // The statements come last: anybody can sign thousands of them, but not the old set's acknowledgements.
-        record.number.0.saturating_sub(old.epoch().0) <= MAX_EPOCH_STEP
+        if old_set.epoch() < self.in_force {
+            return false;
+        }
+
+        let is_well_formed = record.number.0.saturating_sub(old_set.epoch().0) <= MAX_EPOCH_STEP
             && !is_oversized(signed)
             && check_members(record).is_ok()
-            && record.members.len() == old.len()
-            && check_acknowledgements(chain, signed, old).is_ok()
-            && check_draft(chain, record, self.sets)
-                .ok()
-                .and_then(|found| self.sets.get(&found.governing_epoch))
-                .is_some_and(|lost| {
-                    self.authorities.has_data_loss_consent(chain, signed, lost)
-                        && check_governing_acknowledgements(&self.chain, signed, lost).is_ok()
-                })
+            && record.members.len() == old_set.len();
+        if !is_well_formed {
+            return false;
+        }
+
+        // Check the acknowledgements before the statements. Anybody can sign thousands of
+        // statements to waste the registry's time, but only the old validators can acknowledge.
+        if check_acknowledgements(chain, signed, old_set).is_err() {
+            return false;
+        }
+        let Ok(assessment) = check_draft(chain, record, self.sets) else {
+            return false;
+        };
+
+        let Some(lost_set) = self.sets.get(&assessment.governing_epoch) else {
+            return false;
+        };
+        self.authorities
+            .has_data_loss_consent(chain, signed, lost_set)
+            && check_governing_acknowledgements(chain, signed, lost_set).is_ok()
     }
 
-    /// Returns the position of a statement's author. Whether `locked` is really in the block is checked by the nodes that stage it.
+    /// Returns the position of a statement's author, who says that the locked block carries
+    /// `locked_record`. Only the nodes that stage that block can check whether it really does.
     pub(super) fn position(
         &self,
         statement: &Statement,
-        locked: Option<Box<SignedRecord>>,
+        locked_record: Option<Box<SignedRecord>>,
     ) -> Position {
         let lock = statement.lock.as_ref();
-        let locked = lock.zip(self.governing()).and_then(|(lock, set)| {
-            locked.filter(|signed| {
-                let (number, height) = (signed.record.number, lock.proof.height);
-                lock.carries == Some(number)
-                    && signed.size() < MAX_RECORD_BYTES
-                    && leaves_room_for_recovery(number, self.in_force)
-                    && check_planned(&self.chain, self.authorities, set, height, signed).is_ok()
-            })
-        });
+        let valid_record = locked_record
+            .filter(|signed| lock.is_some_and(|lock| self.could_be_carried_by(lock, signed)));
+
         Position {
             rank: (statement.head, lock.map(|lock| lock.proof.round)),
-            locked,
+            locked: valid_record,
         }
     }
 
-    /// Returns the sets with that of a planned record, in the place of any other of its number. `None` when the record does not
-    /// succeed the epoch in force.
+    /// Returns whether `lock` names this planned record, and the record is valid at its height.
+    fn could_be_carried_by(&self, lock: &StatedLock, signed: &SignedRecord) -> bool {
+        let Some(set) = self.governing() else {
+            return false;
+        };
+
+        let number = signed.record.number;
+        let height = lock.proof.height;
+        lock.carries == Some(number)
+            && signed.size() < MAX_RECORD_BYTES
+            && leaves_room_for_recovery(number, self.in_force)
+            && check_planned(&self.chain, self.authorities, set, height, signed).is_ok()
+    }
+
+    /// Returns the known sets plus that of a planned record, which replaces any other set with its
+    /// number. Returns `None` if the record does not succeed the epoch in force.
     pub(super) fn sets_with(&self, planned: &SignedRecord) -> Option<ValidatorSets> {
-        let (record, in_force) = (&planned.record, self.governing()?);
-        (record.succeeds == in_force.record_hash()).then(|| {
-            let mut sets = self.sets.clone();
-            sets.insert(
-                record.number,
-                ValidatorSet::new(&self.chain, record, in_force.rule()),
-            );
-            sets
-        })
+        let record = &planned.record;
+        let set_in_force = self.governing()?;
+        if record.succeeds != set_in_force.record_hash() {
+            return None;
+        }
+
+        let mut sets = self.sets.clone();
+        let planned_set = ValidatorSet::new(&self.chain, record, set_in_force.rule());
+        sets.insert(record.number, planned_set);
+        Some(sets)
     }
 }

@@ -1,4 +1,5 @@
-//! The part of a recovery that is shown: phase, arithmetic, what is missing, and what an operator might do.
+//! Builds the status of a recovery: its phase, the counts of validators, what it waits for, and
+//! what an operator might do. Every step clears the status and sets it again.
 
 use axolotl_common::{
     PublicKey, ValidatorSet,
@@ -13,33 +14,40 @@ use super::{
 };
 use crate::types::recovery_state::RecoveryIntent;
 
-/// The shown part, without the events.
-pub type Shown = RecoveryStatus;
-
 impl Recovery {
-    /// Whether a member of a set can be reached, or has sealed and made its statement.
+    /// Returns whether a member of `set` counts as a survivor: it is reachable, or the store holds
+    /// its statement that it has sealed the epoch.
     pub(super) fn is_present(
         &self,
-        seen: &ClusterView<'_>,
+        cluster: &ClusterView<'_>,
         set: &ValidatorSet,
         key: &PublicKey,
     ) -> bool {
-        let stated = self.memory.statements.get(key);
-        seen.nodes.get(key).is_some_and(NodeView::is_reachable)
-            || stated.is_some_and(|signed| signed.statement.sealed >= set.epoch())
+        let statement = self.memory.statements.get(key);
+        cluster.nodes.get(key).is_some_and(NodeView::is_reachable)
+            || statement.is_some_and(|signed| signed.statement.sealed >= set.epoch())
     }
 
-    pub(super) fn present(&self, seen: &ClusterView<'_>, set: &ValidatorSet) -> usize {
-        let keys = set.members().iter().map(|member| &member.public_key);
-        keys.filter(|key| self.is_present(seen, set, key)).count()
+    /// Returns how many members of `set` count as survivors.
+    pub(super) fn present(&self, cluster: &ClusterView<'_>, set: &ValidatorSet) -> usize {
+        set.members()
+            .iter()
+            .filter(|member| self.is_present(cluster, set, &member.public_key))
+            .count()
     }
 
-    /// Shows a phase of the epoch in force.
-    pub(super) fn show(&mut self, seen: &ClusterView<'_>, phase: RecoveryPhase, summary: &Summary) {
-        let Some(set) = seen.epochs.governing() else {
+    /// Sets the status, with the counts of the epoch in force and without advice.
+    pub(super) fn show(
+        &mut self,
+        cluster: &ClusterView<'_>,
+        phase: RecoveryPhase,
+        summary: &Summary,
+    ) {
+        let Some(set) = cluster.epochs.governing() else {
             return;
         };
-        let survivors = self.present(seen, set);
+
+        let survivors = self.present(cluster, set);
         let intent = self.memory.ledger.intent;
         self.shown = Some(RecoveryStatus {
             phase,
@@ -56,114 +64,144 @@ impl Recovery {
         });
     }
 
+    /// Adds advice to the status, if this step has set one.
     pub(super) fn advise(&mut self, advice: Advice) {
-        if let Some(shown) = &mut self.shown {
-            shown.advice = Some((&advice).into());
+        if let Some(status) = &mut self.shown {
+            status.advice = Some((&advice).into());
         }
     }
 
-    /// Shows that the recovery waits for an operator's decision, or for the right store.
-    pub(super) fn show_stranger(&mut self, seen: &ClusterView<'_>, why: &Summary) {
-        self.show(seen, RecoveryPhase::Waiting, why);
-        // A take-over needs the answers of a quorum.
-        let is_possible = self
+    /// Shows that this store may be outdated, so that the recovery waits for a takeover or for the
+    /// newest store.
+    pub(super) fn show_stranger(&mut self, cluster: &ClusterView<'_>, reason: &Summary) {
+        self.show(cluster, RecoveryPhase::Waiting, reason);
+
+        // A takeover needs the answers of a quorum. With fewer, validators must return first.
+        let can_take_over = self
             .shown
             .as_ref()
-            .is_some_and(|shown| shown.survivors >= shown.quorum);
-        self.advise(match is_possible {
-            true => Advice::OneRegistry,
-            false => Advice::BringBack {
-                platform: seen.platform,
-            },
-        });
+            .is_some_and(|status| status.survivors >= status.quorum);
+        let advice = if can_take_over {
+            Advice::OneRegistry
+        } else {
+            Advice::BringBack {
+                platform: cluster.platform,
+            }
+        };
+        self.advise(advice);
     }
 
-    /// Shows that the recovery waits for members.
-    pub(super) fn show_missing(&mut self, seen: &ClusterView<'_>, why: &Summary) {
-        self.show(seen, RecoveryPhase::Waiting, why);
+    /// Shows that the recovery waits for validators to return.
+    pub(super) fn show_missing(&mut self, cluster: &ClusterView<'_>, reason: &Summary) {
+        self.show(cluster, RecoveryPhase::Waiting, reason);
         self.advise(Advice::BringBack {
-            platform: seen.platform,
+            platform: cluster.platform,
         });
     }
 
-    /// Shows unfit validators as the cause, if too few others could return, or if a forced recovery is impossible or would
-    /// lose blocks that a backup may have.
-    pub(super) fn show_unfit(&mut self, seen: &ClusterView<'_>, set: &ValidatorSet) -> bool {
-        let certified = seen.frontier.map(|frontier| frontier.height);
-        let survivors = set
+    /// Shows unfit validators as the cause of the halt and advises a restore, if there are too few
+    /// survivors and the usual remedies fall short. Returns whether it has set the status.
+    pub(super) fn show_unfit(&mut self, cluster: &ClusterView<'_>, set: &ValidatorSet) -> bool {
+        if cluster.unfit.is_empty() {
+            return false;
+        }
+        let Some(Summary::TooFew { missing, absent }) = self.too_few(cluster, set) else {
+            return false;
+        };
+
+        let certified = cluster.frontier.map(|frontier| frontier.height);
+        let highest_reachable_head = set
             .members()
             .iter()
-            .filter_map(|member| seen.nodes.get(&member.public_key));
-        let head = survivors
-            .filter(|facts| facts.is_reachable())
-            .map(|facts| facts.height)
+            .filter_map(|member| cluster.nodes.get(&member.public_key))
+            .filter(|node| node.is_reachable())
+            .map(|node| node.height)
             .max();
-        let is_cause = !seen.unfit.is_empty()
-            && matches!(self.too_few(seen, set), Some(Summary::TooFew { missing, absent })
-                if absent.len() < missing || head.is_none() || head < certified);
-        if is_cause {
-            let nodes = seen.unfit.clone();
-            self.show(
-                seen,
-                RecoveryPhase::Waiting,
-                &Summary::UnfitDisks { nodes, certified },
-            );
-            self.advise(Advice::Restore {
-                platform: seen.platform,
-            });
+
+        // The usual remedies are to start the absent validators, or to force a recovery. A forced
+        // recovery needs one survivor, and loses the blocks above that survivor's head, although a
+        // backup may have them.
+        let too_few_can_return = absent.len() < missing;
+        let has_no_survivor = highest_reachable_head.is_none();
+        let forcing_loses_blocks = highest_reachable_head < certified;
+        if !(too_few_can_return || has_no_survivor || forcing_loses_blocks) {
+            return false;
         }
-        is_cause
+
+        let nodes = cluster.unfit.clone();
+        let summary = Summary::UnfitDisks { nodes, certified };
+        self.show(cluster, RecoveryPhase::Waiting, &summary);
+        self.advise(Advice::Restore {
+            platform: cluster.platform,
+        });
+        true
     }
 
-    /// Shows why an attempt does not proceed.
+    /// Shows why an attempt does not proceed. `phase` is shown only if the blocker can resolve
+    /// without an operator; otherwise the recovery is shown as waiting, with advice.
     pub(super) fn show_lack(
         &mut self,
-        seen: &ClusterView<'_>,
+        cluster: &ClusterView<'_>,
         intent: &RecoveryIntent,
         set: &ValidatorSet,
         phase: RecoveryPhase,
-        lack: Lack,
+        blocker: Lack,
     ) {
-        self.lacks_blocks = matches!(lack, Lack::FinalBlocks { .. });
-        if lack.is_grave() || self.lacks_blocks {
-            let vetoes = Vec::new();
-            let why = Summary::Lacking { lack, vetoes };
-            self.show(seen, RecoveryPhase::Waiting, &why);
+        self.lacks_blocks = matches!(blocker, Lack::FinalBlocks { .. });
+        if blocker.is_grave() || self.lacks_blocks {
+            let summary = Summary::Lacking {
+                lack: blocker,
+                vetoes: Vec::new(),
+            };
+            self.show(cluster, RecoveryPhase::Waiting, &summary);
             self.advise(if self.lacks_blocks {
                 Advice::Restore {
-                    platform: seen.platform,
+                    platform: cluster.platform,
                 }
             } else {
                 Advice::KeepEvidence
             });
             return;
         }
-        if !intent.forced && self.show_unfit(seen, set) {
-            return;
-        }
-        let lacks_nodes = matches!(lack, Lack::Replacements { .. } | Lack::Voting { .. });
-        if let Some(missing) = self.too_few(seen, set)
-            && !(intent.forced && lacks_nodes)
-        {
-            self.show_missing(seen, &missing);
-            return;
-        }
-        let vetoes = set.members().iter().filter_map(|member| {
-            let said = self.answers.of(&member.public_key)?;
-            let (_, survey) = said.survey.as_ref()?;
-            let is_current = survey.statement.ballot == intent.ballot;
-            let why = survey.veto.clone().filter(|_| is_current)?;
-            let node = member.node_id.clone();
-            Some(Objection { node, why })
-        });
-        let vetoes = vetoes.collect();
 
-        let why = Summary::Lacking { lack, vetoes };
-        if lacks_nodes && !seen.expects_nodes {
-            self.show(seen, RecoveryPhase::Waiting, &why);
+        if !intent.forced && self.show_unfit(cluster, set) {
+            return;
+        }
+
+        // The operator has already accepted that a forced recovery has too few survivors, so that
+        // shortage must not hide a shortage of replacements.
+        let lacks_replacements = matches!(blocker, Lack::Replacements { .. } | Lack::Voting { .. });
+        if let Some(shortage) = self.too_few(cluster, set)
+            && !(intent.forced && lacks_replacements)
+        {
+            self.show_missing(cluster, &shortage);
+            return;
+        }
+
+        let summary = Summary::Lacking {
+            lack: blocker,
+            vetoes: self.current_vetoes(intent, set),
+        };
+        if lacks_replacements && !cluster.expects_nodes {
+            self.show(cluster, RecoveryPhase::Waiting, &summary);
             self.advise(Advice::AddNodes);
         } else {
-            self.show(seen, phase, &why);
+            self.show(cluster, phase, &summary);
         }
+    }
+
+    /// Returns the members that vetoed the seal in their preview for the intent's ballot.
+    fn current_vetoes(&self, intent: &RecoveryIntent, set: &ValidatorSet) -> Vec<Objection> {
+        let vetoes = set.members().iter().filter_map(|member| {
+            let (_, preview) = self.answers.of(&member.public_key)?.survey.as_ref()?;
+            if preview.statement.ballot != intent.ballot {
+                return None;
+            }
+            Some(Objection {
+                why: preview.veto.clone()?,
+                node: member.node_id.clone(),
+            })
+        });
+        vetoes.collect()
     }
 }

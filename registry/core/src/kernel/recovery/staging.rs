@@ -1,14 +1,18 @@
-//! From the seal to the record: collects statements, makes the draft, and has it staged and acknowledged.
+//! An open recovery from the seal to the record: collects the statements, makes the draft, and has
+//! the nodes stage and acknowledge it.
+
+use std::collections::BTreeMap;
 
 use axolotl_common::{
-    EpochRecord, Member, PublicKey, ValidatorSet,
+    Epoch, EpochRecord, Member, PublicKey, ValidatorSet,
     membership::RecordKind,
-    recovery::{Acknowledgement, Statement, check_draft, min_survivors},
+    recovery::{Acknowledgement, Handover, SignedStatement, Statement, check_draft, min_survivors},
     registry_api::{Directive, RecoveryPhase},
+    sim_assert,
 };
 
 use super::{
-    ASK_AGAIN, CALL_TIMEOUT, ClusterView, RecoveryStep, RecoveryWrite, STAGING_GRACE,
+    ASK_AGAIN, CALL_TIMEOUT, ClusterView, Epochs, RecoveryStep, RecoveryWrite, STAGING_GRACE,
     draft::{self, Reached},
     machine::{Asked, Draft, Recovery},
     report::{Lack, Objection, Summary},
@@ -22,19 +26,28 @@ use crate::{
 };
 
 impl Recovery {
-    /// Handles an intent for which somebody may have sealed: all members receive a directive to seal, and
-    /// once enough have sealed, the draft is staged.
+    /// Returns the next step of the sealing phase. Directs the members to seal, stores their
+    /// statements, and stages a draft once the statements suffice.
     pub(super) fn seal(
         &mut self,
-        seen: &ClusterView<'_>,
+        cluster: &ClusterView<'_>,
         intent: RecoveryIntent,
         now: Now,
     ) -> RecoveryStep {
+        sim_assert!(
+            intent.sealing && self.memory.ledger.intent == Some(intent),
+            "the intent to seal is stored"
+        );
+        sim_assert!(
+            self.start() == Some(intent.ballot.start) && self.is_named(intent.ballot),
+            "the ballot belongs to this start, and the lease allows it"
+        );
+
+        // Store each statement before it is used, so that it still counts if its author is lost.
         if let Some(signed) = self.answers.unsaved(&self.memory) {
             let author = signed.statement.author;
-            let node = seen.nodes.get(&author).map(|facts| facts.label().clone());
             let milestone = Milestone::NodeSealed {
-                node,
+                node: cluster.nodes.get(&author).map(|node| node.label().clone()),
                 key: author,
                 epoch: signed.statement.sealed,
                 height: signed.statement.head,
@@ -44,144 +57,160 @@ impl Recovery {
                 milestone,
             };
         }
+
         let sealing_since = *self.sealing_since.get_or_insert(now);
-        if self.draft.is_some() && self.check_no_unknown_record(seen, &intent).is_ok() {
-            return self.stage(seen, intent, now);
+        if self.draft.is_some() && self.check_no_unknown_record(cluster, &intent).is_ok() {
+            return self.stage(cluster, intent, now);
         }
-        let (reached, steady) = self.targets(seen, &intent, now);
-        let spoke = |key: &PublicKey| {
-            let signed = self.memory.statements.get(key);
-            signed.is_some_and(|signed| signed.statement.ballot == intent.ballot)
-        };
-        let any = self.memory.statements.values();
-        let any = any.map(|s| s.statement.sealed).max() >= Some(seen.epochs.in_force);
-        let asked = if any || intent.forced {
-            &reached
+
+        // The first seal is the irreversible step, so only steady members are asked for it. Once a
+        // member has sealed, or the operator forces the recovery, every reachable member is asked.
+        let (reachable, steady) = self.targets(cluster, &intent, now);
+        let statements = &self.memory.statements;
+        let has_stored_seal = statements
+            .values()
+            .any(|signed| signed.statement.sealed >= cluster.epochs.in_force);
+        let members_to_seal = if has_stored_seal || intent.forced {
+            &reachable
         } else {
             &steady
         };
-        let mut silent: Reached = asked.iter().copied().filter(|key| !spoke(key)).collect();
-        let waited = now.saturating_sub(sealing_since) >= CALL_TIMEOUT;
-        if silent.is_empty() || waited {
-            match self.make_draft(seen, &intent, &reached, now) {
+
+        let has_answered_ballot = |key: &PublicKey| {
+            let stored = statements.get(key);
+            stored.is_some_and(|signed| signed.statement.ballot == intent.ballot)
+        };
+        let mut members_to_ask: Reached = members_to_seal
+            .iter()
+            .copied()
+            .filter(|key| !has_answered_ballot(key))
+            .collect();
+
+        // Wait briefly for all answers, because only members with a statement keep their seats.
+        let has_timed_out = now.saturating_sub(sealing_since) >= CALL_TIMEOUT;
+        if members_to_ask.is_empty() || has_timed_out {
+            match self.make_draft(cluster, &intent, &reachable, now) {
                 Ok(draft) => {
                     self.draft = Some(draft);
-                    return self.stage(seen, intent, now);
+                    return self.stage(cluster, intent, now);
                 }
-                Err(lack) => {
-                    if matches!(lack, Lack::FinalBlocks { .. }) {
-                        // They may fetch those blocks, and then state more.
-                        silent.clone_from(asked);
+                Err(blocker) => {
+                    // Sealed members still sync. Ask all of them again, since they may have fetched
+                    // the missing final blocks by then.
+                    if matches!(blocker, Lack::FinalBlocks { .. }) {
+                        members_to_ask.clone_from(members_to_seal);
                     }
-                    if let Some(set) = seen.epochs.governing() {
-                        self.show_lack(seen, &intent, set, RecoveryPhase::Sealing, lack);
+                    if let Some(set) = cluster.epochs.governing() {
+                        self.show_lack(cluster, &intent, set, RecoveryPhase::Sealing, blocker);
                     }
                 }
             }
         } else {
-            let missing = silent.len();
-            let waits = Summary::SealsMissing { missing };
-            self.show(seen, RecoveryPhase::Sealing, &waits);
+            let missing = members_to_ask.len();
+            let summary = Summary::SealsMissing { missing };
+            self.show(cluster, RecoveryPhase::Sealing, &summary);
         }
-        let order = Directive::Seal {
+
+        let directive = Directive::Seal {
             ballot: intent.ballot,
             epoch: intent.epoch,
             forced: intent.forced,
         };
-        let asked = Asked::Seal(intent.ballot);
-        Self::send(self.ask(silent.iter(), asked, ASK_AGAIN, now, &order))
+        let kind = Asked::Seal(intent.ballot);
+        Self::send(self.ask(members_to_ask.iter(), kind, ASK_AGAIN, now, &directive))
     }
 
+    /// Returns the draft to stage: an earlier one that must be completed, or else a new one made
+    /// from the stored statements.
     fn make_draft(
         &self,
-        seen: &ClusterView<'_>,
+        cluster: &ClusterView<'_>,
         intent: &RecoveryIntent,
-        reached: &Reached,
+        reachable_members: &Reached,
         now: Now,
     ) -> Result<Draft, Lack> {
-        let held = |record: EpochRecord, holders| Draft {
+        self.check_no_unknown_record(cluster, intent)?;
+
+        let epochs = &cluster.epochs;
+        let start_staging = |record: EpochRecord, block_holders| Draft {
             ballot: intent.ballot,
-            hash: record.hash(&seen.epochs.chain),
+            hash: record.hash(&epochs.chain),
             record,
-            holders,
+            holders: block_holders,
             acknowledged: 0,
             progress: now,
         };
-        self.check_no_unknown_record(seen, intent)?;
-        let holds = |draft: &EpochRecord| {
-            let follows = check_draft(&seen.epochs.chain, draft, seen.epochs.sets);
-            follows.is_ok_and(|finding| finding.predecessor_epoch() >= seen.epochs.in_force)
+        let is_valid = |draft: &EpochRecord| {
+            check_draft(&epochs.chain, draft, epochs.sets)
+                .is_ok_and(|assessment| assessment.predecessor_epoch() >= epochs.in_force)
         };
+
+        // Reuse a staged draft unchanged in two cases. After a takeover, the lost registry may have
+        // signed that draft. And if the draft is binding, its nodes will acknowledge no other.
         if !intent.forced
-            && let Some(staged) = self.answers.highest_staged(holds)
-            && (intent.take_over || seen.epochs.binds(&staged.draft))
+            && let Some(staged) = self.answers.highest_staged(is_valid)
+            && (intent.take_over || epochs.binds(&staged.draft))
             && !mutant!(StagedDraftDropped)
         {
-            return Ok(held(
-                (*staged.draft).clone(),
-                reached.iter().copied().collect(),
-            ));
+            let block_holders = reachable_members.iter().copied().collect();
+            return Ok(start_staging((*staged.draft).clone(), block_holders));
         }
-        // The staged draft may bind its nodes to its block, which they can serve even if the validators locked on it are lost.
-        let mut signed = self.memory.statements.clone();
-        let kept = self
-            .answers
-            .staged_block(|key| intent.forced && self.reach.contains_key(key), holds);
-        if let Some(handover) = kept {
-            for earlier in &handover.statements {
-                let (was, own) = (&earlier.statement, signed.get(&earlier.statement.author));
-                if was.lock.is_some() && own.is_none_or(|own| own.statement.head <= was.head) {
-                    signed.insert(was.author, earlier.clone());
-                }
-            }
+
+        // A forced recovery makes a new draft, but keeps the block that a staged draft adopted. The
+        // nodes that staged the block may be bound to it, and they can serve it even if the
+        // validators that were locked on it are lost.
+        let staged_handover = self.answers.staged_block(
+            |key| intent.forced && self.reach.contains_key(key),
+            is_valid,
+        );
+        let mut signed_statements = self.memory.statements.clone();
+        if let Some(handover) = staged_handover {
+            add_locks_of_handover(&mut signed_statements, handover);
         }
-        let statements: Vec<&Statement> = signed
+
+        let statements: Vec<&Statement> = signed_statements
             .values()
             .map(|signed| &signed.statement)
-            .filter(|s| s.sealed >= seen.epochs.in_force && s.ballot <= intent.ballot)
+            .filter(|statement| {
+                statement.sealed >= epochs.in_force && statement.ballot <= intent.ballot
+            })
             .collect();
-        let nodes: Reached = self.reach.keys().copied().collect();
-        let prospect = draft::prospect(
-            seen,
-            intent,
-            &statements,
-            &nodes,
-            kept.map(|handover| handover.base),
-        )?;
-        let record = draft::record(seen, intent, &prospect, &signed)?;
-        let holders = kept.map_or(prospect.finding.block_holders, |_| {
-            reached.iter().copied().collect()
-        });
-        Ok(held(record, holders))
+        let reachable_nodes: Reached = self.reach.keys().copied().collect();
+        let staged_block = staged_handover.map(|handover| handover.base);
+        let prospect =
+            draft::prospect(cluster, intent, &statements, &reachable_nodes, staged_block)?;
+        let record = draft::record(cluster, intent, &prospect, &signed_statements)?;
+
+        let block_holders = if staged_handover.is_some() {
+            reachable_members.iter().copied().collect()
+        } else {
+            prospect.finding.block_holders
+        };
+        Ok(start_staging(record, block_holders))
     }
 
-    /// Checks that no validator holds a record, or after a take-over a draft, that this store cannot verify. If it is genuine, it
-    /// may be in force somewhere, and a second record would fork the chain.
+    /// Checks that no validator holds a record, or after a takeover a draft, that this store cannot
+    /// verify. If that record is genuine, it may be in force somewhere, and a second record would
+    /// fork the chain.
     pub(super) fn check_no_unknown_record(
         &self,
-        seen: &ClusterView<'_>,
+        cluster: &ClusterView<'_>,
         intent: &RecoveryIntent,
     ) -> Result<(), Lack> {
-        let epochs = &seen.epochs;
-        // One liar can claim these, so they hold up nothing but a take-over, until data loss is accepted.
-        let claimed = |key| {
-            let said = self
-                .answers
-                .of(key)
-                .filter(|_| intent.take_over && !intent.forced)?;
-            let succeeded = said
-                .staged
-                .as_ref()
-                .and_then(|staged| epochs.set_of(staged.draft.succeeds));
-            let staged = said.staged_number.filter(|_| succeeded.is_none());
-            staged
-                .max(said.of_other_owners)
-                .filter(|number| *number > epochs.in_force)
-        };
-        for member in Self::concerned(seen, intent).flat_map(ValidatorSet::members) {
+        let epochs = &cluster.epochs;
+
+        // One Byzantine validator can invent a report that no known authority has signed. So such
+        // reports hold up only a takeover, and only until the operator accepts data loss.
+        let heeds_unsigned_reports = intent.take_over && !intent.forced;
+
+        for member in Self::concerned(cluster, intent).flat_map(ValidatorSet::members) {
             let key = &member.public_key;
-            let reported = self.answers.unverified(key, epochs.in_force);
-            if let Some(epoch) = reported.or_else(|| claimed(key)) {
+            let mut unknown_epoch = self.answers.unverified(key, epochs.in_force);
+            if unknown_epoch.is_none() && heeds_unsigned_reports {
+                unknown_epoch = self.unauthenticated_epoch(epochs, key);
+            }
+
+            if let Some(epoch) = unknown_epoch {
                 let node = member.node_id.clone();
                 return Err(Lack::UnknownRecord { node, epoch });
             }
@@ -189,86 +218,88 @@ impl Recovery {
         Ok(())
     }
 
-    /// Has the new validators stage the draft; once enough have, signs the record.
-    fn stage(&mut self, seen: &ClusterView<'_>, intent: RecoveryIntent, now: Now) -> RecoveryStep {
+    /// Returns an epoch above the one in force that a node reports without any signature that this
+    /// store can check: that of a staged draft whose predecessor the store lacks, or that of a
+    /// record whose signer unknown owners may have appointed.
+    fn unauthenticated_epoch(&self, epochs: &Epochs<'_>, key: &PublicKey) -> Option<Epoch> {
+        let answers = self.answers.of(key)?;
+
+        let knows_predecessor_of_draft = answers
+            .staged
+            .as_ref()
+            .is_some_and(|staged| epochs.set_of(staged.draft.succeeds).is_some());
+        let unknown_draft = if knows_predecessor_of_draft {
+            None
+        } else {
+            answers.staged_number
+        };
+
+        let highest = unknown_draft.max(answers.of_other_owners)?;
+        (highest > epochs.in_force).then_some(highest)
+    }
+
+    /// Directs the new and old validators to stage the current draft. Once enough of them have
+    /// acknowledged it, returns the write that signs the record.
+    fn stage(
+        &mut self,
+        cluster: &ClusterView<'_>,
+        intent: RecoveryIntent,
+        now: Now,
+    ) -> RecoveryStep {
         let Some(mut draft) = self.draft.clone() else {
             return RecoveryStep::Rest;
         };
-        let Some(old) = seen.epochs.set_of(draft.record.succeeds) else {
-            // It rests on a locked record that no reachable survivor reports any more.
+        sim_assert!(
+            draft.ballot == intent.ballot,
+            "the draft is staged under the current ballot"
+        );
+
+        let Some(old_set) = cluster.epochs.set_of(draft.record.succeeds) else {
+            // The draft succeeds a planned record that was known only from a survivor's lock, and
+            // no reachable survivor reports that record any more. Start again under a new ballot.
             let reopen = |start| self.open(intent, start, Opening::StagingStuck);
             return self.start().map_or(RecoveryStep::Rest, reopen);
         };
-        let is_revoked = |member: &Member| {
-            let facts = seen.nodes.get(&member.public_key);
-            facts.is_some_and(|facts| facts.revoked) && !old.contains(&member.public_key)
-        };
-        // After a take-over the draft may be in force somewhere: no other one may take its place.
         if let Some(start) = self.start()
-            && !intent.take_over
-            && !seen.epochs.binds(&draft.record)
+            && let Some(reason) = reason_to_replace_draft(cluster, &intent, &draft.record, old_set)
         {
-            if draft.record.members.iter().any(is_revoked) {
-                return self.open(intent, start, Opening::MemberRevoked);
-            }
-            // The certificate may be newer than the draft.
-            if let Some(handover) = &draft.record.handover
-                && draft::check_base(
-                    seen,
-                    &intent,
-                    old.epoch(),
-                    (draft.record.base_height, handover.base),
-                )
-                .is_err()
-            {
-                return self.open(intent, start, Opening::StagingStuck);
-            }
+            return self.open(intent, start, reason);
         }
-        let mut keys: Reached = draft.record.members.iter().map(|m| m.public_key).collect();
-        // Where the draft succeeds a planned record, the validators before that record stage it too. They vouch that the block
-        // carries the record, and show the draft to a registry that takes over with a store that lacks the record.
-        let before = seen.epochs.governing().unwrap_or(old);
-        let witnesses = old.members().iter().chain(before.members());
-        keys.extend(witnesses.map(|member| member.public_key));
-        let mut acknowledgements: Vec<Acknowledgement> = keys
+
+        // If the draft succeeds a planned record, the validators in force differ from the old set,
+        // and stage the draft too. They confirm that the adopted block carries that record, and can
+        // show the draft to a registry that takes over with a store that lacks the record.
+        let set_in_force = cluster.epochs.governing().unwrap_or(old_set);
+        let participants: Reached = draft
+            .record
+            .members
+            .iter()
+            .chain(old_set.members())
+            .chain(set_in_force.members())
+            .map(|member| member.public_key)
+            .collect();
+
+        let mut acknowledgements: Vec<Acknowledgement> = participants
             .iter()
             .filter_map(|key| self.answers.acknowledgement(key))
-            .filter(|a| a.ballot == draft.ballot && a.verify(&seen.epochs.chain, &draft.hash))
+            .filter(|ack| ack.ballot == draft.ballot)
+            .filter(|ack| ack.verify(&cluster.epochs.chain, &draft.hash))
             .cloned()
             .collect();
-        let acknowledged = |key: &PublicKey| acknowledgements.iter().any(|a| a.member == *key);
         if acknowledgements.len() > draft.acknowledged {
             draft.acknowledged = acknowledgements.len();
             draft.progress = now;
             self.draft = Some(draft.clone());
         }
-        let count = |members: &[Member]| {
-            let members = members.iter();
-            members.filter(|m| acknowledged(&m.public_key)).count()
-        };
-        let [of_old, of_before] = [old, before].map(|set| match draft.record.kind {
-            RecordKind::Forced => (count(set.members()), 1),
-            _ => (count(set.members()), min_survivors(set)),
-        });
-        let (old_staged, old_needed) = if of_before.0 < of_before.1 {
-            of_before
-        } else {
-            of_old
-        };
-        let new_validators = draft.record.members.len();
-        let staging = Staging {
-            epoch: draft.record.number,
-            new_validators,
-            new_staged: count(&draft.record.members),
-            new_needed: old.rule().quorum(new_validators),
-            old_staged,
-            old_needed,
-        };
+
+        let staging = staging_progress(&draft.record, old_set, set_in_force, &acknowledgements);
         if staging.is_enough() {
-            // The record has room for those that nodes count.
-            let is_new = |key| draft.record.members.iter().any(|m| m.public_key == key);
+            // Without a charter, nodes count only the acknowledgements of the old and the new set,
+            // and the record has room for no others.
             if draft.record.charter().is_none() {
-                acknowledgements.retain(|a| old.contains(&a.member) || is_new(a.member));
+                let new_members = &draft.record.members;
+                let is_new = |key| new_members.iter().any(|member| member.public_key == key);
+                acknowledgements.retain(|ack| old_set.contains(&ack.member) || is_new(ack.member));
             }
             return RecoveryStep::Write {
                 change: RecoveryWrite::Record {
@@ -279,32 +310,126 @@ impl Recovery {
                 milestone: Milestone::RecordSigned(staging),
             };
         }
-        let stuck = now.saturating_sub(draft.progress) >= STAGING_GRACE;
-        let members: Vec<PublicKey> = keys
+
+        let nodes_to_ask: Vec<PublicKey> = participants
             .into_iter()
-            .filter(|key| self.reach.contains_key(key) && !acknowledged(key))
+            .filter(|key| self.reach.contains_key(key) && !has_acknowledged(&acknowledgements, key))
             .collect();
-        let order = Directive::Stage {
+        let refusals = self.refusals(cluster, &nodes_to_ask);
+        let summary = Summary::Staging { staging, refusals };
+        self.show(cluster, RecoveryPhase::Staging, &summary);
+
+        // A new ballot makes the draft again, and can then choose among the nodes that are left.
+        let is_stuck = now.saturating_sub(draft.progress) >= STAGING_GRACE;
+        if is_stuck && let Some(start) = self.start() {
+            return self.open(intent, start, Opening::StagingStuck);
+        }
+
+        let directive = Directive::Stage {
             ballot: draft.ballot,
             draft: Box::new(draft.record.clone()),
             holders: draft.holders.clone(),
         };
-        let asked = Asked::Stage(draft.ballot);
-        let refusals = self.refusals(seen, &members);
-        let summary = Summary::Staging { staging, refusals };
-        self.show(seen, RecoveryPhase::Staging, &summary);
-        if let Some(start) = self.start().filter(|_| stuck) {
-            return self.open(intent, start, Opening::StagingStuck);
-        }
-        Self::send(self.ask(members.iter(), asked, CALL_TIMEOUT, now, &order))
+        let kind = Asked::Stage(draft.ballot);
+        Self::send(self.ask(nodes_to_ask.iter(), kind, CALL_TIMEOUT, now, &directive))
     }
 
-    fn refusals(&self, seen: &ClusterView<'_>, keys: &[PublicKey]) -> Vec<Objection> {
-        let refusal = |key| {
+    /// Returns those of these nodes that refused their last directive, with their reasons.
+    fn refusals(&self, cluster: &ClusterView<'_>, keys: &[PublicKey]) -> Vec<Objection> {
+        let refusal_of = |key| {
             let why = self.answers.of(key)?.refusal.clone()?;
-            let node = seen.nodes.get(key)?.label().clone();
+            let node = cluster.nodes.get(key)?.label().clone();
             Some(Objection { node, why })
         };
-        keys.iter().filter_map(refusal).collect()
+        keys.iter().filter_map(refusal_of).collect()
     }
+}
+
+/// Adds the statements of `handover` that have a lock. Each replaces the stored statement of its
+/// author, unless the stored one has a higher head.
+fn add_locks_of_handover(
+    statements: &mut BTreeMap<PublicKey, SignedStatement>,
+    handover: &Handover,
+) {
+    for signed in &handover.statements {
+        let earlier = &signed.statement;
+        let has_higher_head_since = statements
+            .get(&earlier.author)
+            .is_some_and(|stored| stored.statement.head > earlier.head);
+        if earlier.lock.is_some() && !has_higher_head_since {
+            statements.insert(earlier.author, signed.clone());
+        }
+    }
+}
+
+/// Returns why a draft must give way to a new one under a higher ballot, if it must.
+fn reason_to_replace_draft(
+    cluster: &ClusterView<'_>,
+    intent: &RecoveryIntent,
+    record: &EpochRecord,
+    old_set: &ValidatorSet,
+) -> Option<Opening> {
+    // After a takeover, the lost registry may have signed this draft, so it may be in force
+    // somewhere. A binding draft cannot be replaced either: its nodes will acknowledge no other.
+    if intent.take_over || cluster.epochs.binds(record) {
+        return None;
+    }
+
+    let is_revoked_newcomer = |member: &Member| {
+        let node = cluster.nodes.get(&member.public_key);
+        node.is_some_and(|node| node.revoked) && !old_set.contains(&member.public_key)
+    };
+    if record.members.iter().any(is_revoked_newcomer) {
+        return Some(Opening::MemberRevoked);
+    }
+
+    // Check the base again, because a higher certificate may have arrived since the draft was made.
+    if let Some(handover) = &record.handover {
+        let base = (record.base_height, handover.base);
+        if draft::check_base(cluster, intent, old_set.epoch(), base).is_err() {
+            return Some(Opening::StagingStuck);
+        }
+    }
+    None
+}
+
+/// Counts the valid acknowledgements of a draft, and how many are needed to sign it.
+fn staging_progress(
+    record: &EpochRecord,
+    old_set: &ValidatorSet,
+    set_in_force: &ValidatorSet,
+    acknowledgements: &[Acknowledgement],
+) -> Staging {
+    let count_staged = |members: &[Member]| {
+        members
+            .iter()
+            .filter(|member| has_acknowledged(acknowledgements, &member.public_key))
+            .count()
+    };
+    let needed_from = |set: &ValidatorSet| match record.kind {
+        RecordKind::Forced => 1,
+        _ => min_survivors(set),
+    };
+
+    // Both earlier sets need enough acknowledgements, but `Staging` holds the counts of only one.
+    // Use the set in force as long as it falls short, and then the old set.
+    let earlier_set = if count_staged(set_in_force.members()) < needed_from(set_in_force) {
+        set_in_force
+    } else {
+        old_set
+    };
+
+    let new_validators = record.members.len();
+    Staging {
+        epoch: record.number,
+        new_validators,
+        new_staged: count_staged(&record.members),
+        new_needed: old_set.rule().quorum(new_validators),
+        old_staged: count_staged(earlier_set.members()),
+        old_needed: needed_from(earlier_set),
+    }
+}
+
+fn has_acknowledged(acknowledgements: &[Acknowledgement], key: &PublicKey) -> bool {
+    acknowledgements.iter().any(|ack| ack.member == *key)
 }

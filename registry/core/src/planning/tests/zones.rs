@@ -69,7 +69,7 @@ fn a_replacement_goes_to_the_zone_that_lost_a_validator() {
 }
 
 #[test]
-fn of_the_surplus_the_fullest_zone_gives_up_a_validator_first() {
+fn scaling_down_removes_a_validator_from_the_fullest_zone_first() {
     let zones = zones(3);
     let places = [0, 1, 1, 2].map(|at: usize| zones[at].clone());
     let mut world = World::in_zones(4, 10, &places);

@@ -1,4 +1,4 @@
-//! The answer to an operator who changes the number of validators.
+//! The message for an operator who changes the desired number of validators.
 
 use std::fmt;
 
@@ -7,9 +7,10 @@ use axolotl_common::NodeId;
 use crate::types::text::names;
 
 /// Smallest number of validators that tolerates the loss of one.
-const BEARS_ONE_LOSS: usize = 4;
+const MIN_FAULT_TOLERANT_VALIDATORS: usize = 4;
 
-/// Writes [`ClusterEvent::Scaled`](super::ClusterEvent::Scaled).
+/// Writes the message of [`ClusterEvent::Scaled`](super::ClusterEvent::Scaled): the change, what
+/// will delay it, and a warning if the result tolerates no failure.
 pub(super) fn describe(
     f: &mut fmt::Formatter<'_>,
     have: usize,
@@ -28,6 +29,7 @@ pub(super) fn describe(
     if wanted < have {
         f.write_str(": the newest first, the leader last")?;
     }
+
     if wanted > have && !failed.is_empty() {
         write!(
             f,
@@ -41,11 +43,12 @@ pub(super) fn describe(
             "; each step takes effect after {delay_s} s, or once the holders of the offline keys approve it"
         )?;
     }
-    if wanted < BEARS_ONE_LOSS {
+
+    if wanted < MIN_FAULT_TOLERANT_VALIDATORS {
         write!(
             f,
             "; with {wanted} validators any failure halts the chain until the node is back or the quorum is recovered; \
-             tolerating one failure takes at least {BEARS_ONE_LOSS}"
+             tolerating one failure takes at least {MIN_FAULT_TOLERANT_VALIDATORS}"
         )?;
     }
     Ok(())

@@ -109,7 +109,7 @@ fn numbers(silences: &BTreeMap<PublicKey, Silence>) -> Vec<u8> {
 }
 
 #[test]
-fn f_plus_one_others_must_report_it_and_not_so_many_the_contrary() {
+fn a_member_is_silent_if_f_plus_one_others_miss_its_votes_and_at_most_f_receive_them() {
     use QuorumRule::{Byzantine, Majority};
     let none: &[u8] = &[];
     let table: &[(&str, u8, QuorumRule, Missed<'_>, &[u8])] = &[
@@ -306,7 +306,7 @@ fn a_report_that_names_a_member_many_times_counts_once() {
 }
 
 #[test]
-fn what_is_known_stays_until_enough_others_receive_its_votes_again() {
+fn a_member_stays_silent_until_enough_others_receive_its_votes_again() {
     let set = set(4, QuorumRule::Byzantine);
     let known = BTreeMap::from([(
         key(4),
@@ -342,7 +342,7 @@ fn what_is_known_stays_until_enough_others_receive_its_votes_again() {
 }
 
 #[test]
-fn the_symptom_says_who_misses_it_since_when() {
+fn the_not_voting_symptom_names_the_reporters_and_the_age_of_the_last_vote() {
     let silence = Silence {
         since: at(10),
         height: Height(80),

@@ -73,7 +73,7 @@ impl Disk {
 }
 
 #[test]
-fn steady_growth_gives_a_forecast_and_its_end_takes_it_back() {
+fn steady_growth_gives_a_forecast_that_is_cleared_when_growth_stops() {
     let mut disk = Disk::new();
     disk.grow(HOUR / 3);
     assert_eq!(disk.days(), None, "too early");
@@ -85,7 +85,7 @@ fn steady_growth_gives_a_forecast_and_its_end_takes_it_back() {
 }
 
 #[test]
-fn what_is_no_growth_changes_only_the_space_that_is_left() {
+fn restarts_syncs_resizes_and_single_large_steps_do_not_change_the_growth_rate() {
     type Event = fn(&mut Disk);
     let restart: Event = |disk| {
         disk.incarnation += 1;
@@ -133,7 +133,7 @@ fn a_node_that_prunes_what_it_writes_does_not_fill_its_disk() {
 }
 
 #[test]
-fn a_file_that_grows_in_steps_is_growth() {
+fn recurring_large_steps_count_as_growth() {
     let mut disk = Disk::new();
     for _ in 0..12 {
         disk.write(60 * STEP);
@@ -143,7 +143,7 @@ fn a_file_that_grows_in_steps_is_growth() {
 }
 
 #[test]
-fn a_shared_disk_may_fill_before_the_nearer_limit_is_reached() {
+fn the_forecast_is_the_earlier_of_a_full_disk_and_reaching_the_data_limit() {
     for (neighbours, days) in [(0, 25), (4, 10)] {
         let mut disk = Disk::new();
         disk.context.limit = Some(56 * GB);
@@ -185,7 +185,7 @@ fn a_restarted_registry_has_a_forecast_at_once() {
 }
 
 #[test]
-fn the_warning_does_not_flap() {
+fn the_disk_warning_starts_below_seven_days_and_ends_only_above_nine() {
     let mut disk = Disk::new();
     disk.grow(HOUR);
     disk.context.is_fetching = true;
@@ -198,7 +198,7 @@ fn the_warning_does_not_flap() {
 }
 
 #[test]
-fn a_limit_counts_where_the_disk_is_larger() {
+fn the_data_limit_caps_free_and_total_space_if_it_is_smaller_than_the_disk() {
     let resources = Resources {
         cpu_percent: 0,
         memory_bytes: 0,

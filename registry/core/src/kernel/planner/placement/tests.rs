@@ -79,7 +79,10 @@ fn a_replacement_goes_where_a_validator_was_lost_unless_the_zone_is_silent() {
 
 proptest! {
     #[test]
-    fn zones_fill_evenly_and_hold_no_more_than_may_fail(n in 1..20usize, zones in 1..8usize) {
+    fn validators_spread_evenly_and_given_enough_zones_the_loss_of_one_is_tolerated(
+        n in 1..20usize,
+        zones in 1..8usize,
+    ) {
         let mut seats = Vec::new();
         for _ in 0..n {
             let next = best(&seats, zones, n);

@@ -58,7 +58,7 @@ fn history(seed: u64) -> (Epoch, usize) {
 }
 
 #[test]
-fn random_histories_converge() {
+fn the_chain_regains_a_quorum_after_random_node_failures_and_registry_restarts() {
     let mut recovered = 0;
     for seed in 1..=300 {
         let outcome = std::panic::catch_unwind(|| history(seed));

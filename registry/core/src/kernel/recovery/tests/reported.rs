@@ -27,7 +27,7 @@ fn report(record: &SignedRecord) -> RecoveryAnswer {
 }
 
 #[test]
-fn a_member_of_a_record_that_the_store_lacks_is_heard() {
+fn a_nodes_staged_draft_is_kept_once_it_reports_a_record_that_gives_it_a_seat() {
     let (mut world, old) = (lost(4, 2), World::new(4));
     let record = recover(&mut world);
     let mut answers = Answers::default();
@@ -108,7 +108,7 @@ fn a_padded_record_is_not_stored() {
 }
 
 #[test]
-fn a_newcomer_of_a_locked_record_counts_as_its_survivor() {
+fn a_new_member_of_the_planned_record_in_a_locked_block_counts_as_a_survivor() {
     let mut world = lost(4, 2);
     world.lock_on_record(1, &[1, 7, 3, 4]);
     // Two learners are too few; the planner starts a third for these seats.
@@ -124,7 +124,7 @@ fn a_newcomer_of_a_locked_record_counts_as_its_survivor() {
 }
 
 #[test]
-fn too_few_survivors_of_a_locked_record_are_a_loss_to_accept() {
+fn recovery_must_be_forced_if_the_planned_set_in_a_locked_block_has_too_few_survivors() {
     let mut world = lost(4, 2);
     world.lock_on_record(1, &[1, 99, 3, 4]);
     world.turn(5, true);
@@ -134,7 +134,7 @@ fn too_few_survivors_of_a_locked_record_are_a_loss_to_accept() {
 }
 
 #[test]
-fn one_survivor_cannot_make_up_a_locked_record() {
+fn a_record_that_one_survivor_falsely_reports_in_its_locked_block_is_not_stored() {
     let mut world = lost(4, 2);
     world.lock_on_record(1, &[1]);
     world.carried = None;

@@ -28,7 +28,7 @@ pub(super) fn lost(n: u8, s: u8) -> World {
 }
 
 #[test]
-fn every_number_of_survivors() {
+fn the_chain_is_recovered_exactly_when_the_quorum_is_lost_and_enough_validators_survive() {
     for n in 2..=10 {
         for s in 0..=n {
             let mut world = lost(n, s);
@@ -47,7 +47,7 @@ fn every_number_of_survivors() {
 }
 
 #[test]
-fn a_crash_before_and_after_each_durable_step() {
+fn a_recovery_survives_a_registry_crash_at_any_write_once_its_intent_is_stored() {
     let mut whole = lost(4, 2);
     assert!(whole.until(120, |world| world.in_force > Epoch(0)));
     assert!(whole.writes >= 4, "{}", whole.writes);
@@ -66,7 +66,7 @@ fn a_crash_before_and_after_each_durable_step() {
 }
 
 #[test]
-fn a_loss_at_each_step_waits_for_the_member_and_goes_on() {
+fn a_recovery_completes_if_a_survivor_fails_at_any_step_and_later_returns() {
     for at in 1..6 {
         let mut world = lost(4, 2);
         assert!(world.until(120, |world| world.writes >= at));
@@ -83,7 +83,7 @@ fn a_loss_at_each_step_waits_for_the_member_and_goes_on() {
 }
 
 #[test]
-fn a_draft_gives_way_when_the_right_of_a_newcomer_is_revoked() {
+fn a_draft_is_replaced_when_one_of_its_new_members_is_revoked() {
     let mut world = lost(4, 2);
     assert!(world.until(120, |world| world.nodes[&7].staged.is_some()));
     assert!(world.records.is_empty(), "nothing is signed yet");
@@ -96,7 +96,7 @@ fn a_draft_gives_way_when_the_right_of_a_newcomer_is_revoked() {
 }
 
 #[test]
-fn who_met_the_registry_as_a_learner_counts_as_a_validator() {
+fn nodes_that_accepted_the_registry_as_learners_count_towards_a_second_recovery() {
     let mut world = lost(4, 2);
     assert!(world.until(120, |world| world.in_force > Epoch(0)));
     let first = world.in_force;
@@ -113,7 +113,7 @@ fn who_met_the_registry_as_a_learner_counts_as_a_validator() {
 }
 
 #[test]
-fn a_quorum_that_comes_back_is_left_alone_or_healed() {
+fn a_returning_quorum_cancels_the_recovery_and_a_sealed_member_gets_a_new_epoch() {
     // Before the seal nothing happened.
     let mut world = lost(4, 2);
     assert!(world.until(120, |world| world.memory.ledger.intent.is_some()));
@@ -144,7 +144,7 @@ fn a_quorum_that_comes_back_is_left_alone_or_healed() {
 
 /// An answer may be lost on its way: a node that is not known to have met this start is notified again.
 #[test]
-fn a_lost_answer_is_asked_for_again() {
+fn the_registry_introduces_itself_again_to_nodes_whose_answer_was_lost() {
     let mut world = World::new(4);
     world.registry = Recovery::new(world.memory.clone(), crate::Timings::PRODUCTION);
     for _ in 0..30 {
@@ -158,7 +158,7 @@ fn a_lost_answer_is_asked_for_again() {
 }
 
 #[test]
-fn a_report_is_shown_until_the_block_comes() {
+fn a_report_of_an_undecided_height_is_shown_until_the_block_arrives_or_it_expires() {
     let mut world = World::new(4);
     // All are at height 9.
     for (height, shown) in [(9, false), (10, true), (9, true)] {
@@ -175,7 +175,7 @@ fn a_report_is_shown_until_the_block_comes() {
 }
 
 #[test]
-fn a_copy_of_the_store_does_nothing() {
+fn an_outdated_copy_of_the_store_is_refused_and_opens_no_recovery() {
     let mut world = lost(4, 2);
     let copy = world.memory.clone();
     world.restart(8);
@@ -197,7 +197,7 @@ fn a_copy_of_the_store_does_nothing() {
 }
 
 #[test]
-fn an_operator_may_accept_a_loss_and_only_then() {
+fn accepting_data_loss_is_refused_unless_too_few_validators_survive() {
     let word = |epoch| RecoverRequest {
         epoch: Epoch(epoch),
         accept_data_loss: true,
@@ -235,7 +235,7 @@ fn an_operator_may_accept_a_loss_and_only_then() {
 }
 
 #[test]
-fn trust_in_liars_takes_more() {
+fn byzantine_trust_needs_a_full_quorum_of_survivors_with_3f_plus_1_validators() {
     let never: Vec<usize> = (1..=10)
         .filter(|n| {
             FaultModel::Byzantine.required_survivors(QuorumRule::Byzantine, *n)
@@ -259,7 +259,7 @@ fn the_block_of_the_latest_lock_is_adopted() {
 }
 
 #[test]
-fn trust_says_how_many_must_survive() {
+fn byzantine_trust_needs_more_survivors_unless_the_operator_waives_the_margin() {
     for (s, by_itself) in [(2, false), (3, true)] {
         let mut world = lost(5, s);
         world.trust = FaultModel::Byzantine;
@@ -282,7 +282,7 @@ fn trust_says_how_many_must_survive() {
 }
 
 #[test]
-fn a_cloned_store_that_too_few_have_met_does_nothing() {
+fn a_cloned_store_that_fewer_than_a_quorum_have_accepted_opens_no_recovery() {
     let mut world = lost(4, 2);
     let original = world.memory.clone();
     world.restart(9);
@@ -345,7 +345,7 @@ fn an_unknown_ballot_in_the_lease_is_shown_while_a_quorum_lives() {
 }
 
 #[test]
-fn where_nobody_is_left_it_says_what_to_do() {
+fn the_status_reports_that_nobody_answers_when_all_validators_are_lost() {
     let mut world = lost(4, 0);
     // Also when no validator has met this start.
     for _ in 0..2 {
@@ -359,7 +359,7 @@ fn where_nobody_is_left_it_says_what_to_do() {
 }
 
 #[test]
-fn a_take_over_goes_on_with_what_was_staged() {
+fn a_takeover_reuses_the_draft_that_the_lost_registry_had_staged() {
     let word = RecoverRequest {
         take_over: true,
         ..RecoverRequest::default()
@@ -403,7 +403,7 @@ fn a_take_over_goes_on_with_what_was_staged() {
 }
 
 #[test]
-fn a_ballot_that_came_after_a_take_over_was_allowed_is_said() {
+fn a_ballot_discovered_after_a_takeover_is_shown_and_needs_another_takeover() {
     let word = RecoverRequest {
         take_over: true,
         ..RecoverRequest::default()

@@ -48,7 +48,7 @@ fn recovered(world: &World) -> bool {
 }
 
 #[test]
-fn it_does_nothing_by_itself() {
+fn a_registry_on_an_outdated_store_writes_nothing_without_a_takeover() {
     let (mut world, _) = restored();
     let before = world.writes;
     assert!(!world.until(120, |world| world.writes > before));
@@ -57,7 +57,7 @@ fn it_does_nothing_by_itself() {
 }
 
 #[test]
-fn a_restart_in_the_middle_asks_a_quorum_again() {
+fn a_registry_that_restarts_during_a_takeover_waits_for_a_quorum_again() {
     let (mut world, draft) = restored();
     world.tick();
     assert_eq!(world.recover(&TAKE_OVER), Ok(()));
@@ -81,7 +81,7 @@ fn a_restart_in_the_middle_asks_a_quorum_again() {
 }
 
 #[test]
-fn a_quorum_of_the_planned_epoch_must_answer_too() {
+fn a_takeover_is_refused_until_a_quorum_of_the_planned_epoch_answers_too() {
     let mut world = World::new(4);
     for _ in 0..30 {
         world.tick();
@@ -116,7 +116,7 @@ fn a_quorum_of_the_planned_epoch_must_answer_too() {
 }
 
 #[test]
-fn a_draft_that_cannot_be_carried_out_gives_way_to_a_loss_of_data() {
+fn accepting_data_loss_replaces_a_staged_draft_that_a_takeover_cannot_complete() {
     let (mut world, _) = restored();
     for seed in [7, 8] {
         world.turn(seed, true);
@@ -133,7 +133,7 @@ fn a_draft_that_cannot_be_carried_out_gives_way_to_a_loss_of_data() {
 }
 
 #[test]
-fn a_quorum_that_lives_ends_it() {
+fn a_takeover_ends_without_a_recovery_record_if_an_unsealed_quorum_returns() {
     let (mut world, _) = restored();
     world.tick();
     assert_eq!(world.recover(&TAKE_OVER), Ok(()));
@@ -148,7 +148,7 @@ fn a_quorum_that_lives_ends_it() {
 }
 
 #[test]
-fn no_second_draft_is_made_beside_one_that_cannot_be_verified() {
+fn an_unverifiable_staged_draft_blocks_a_takeover_until_data_loss_is_accepted() {
     let (mut world, _) = restored();
     // It succeeds a planned record that was lost with the store.
     let staged = world.nodes.get_mut(&2).unwrap().staged.as_mut().unwrap();
