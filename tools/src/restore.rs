@@ -1,7 +1,9 @@
-//! `axolotl restore`: looks at what survives, and brings the chain back in the way that loses least (decisions 58 and 76).
+//! `axolotl restore`: finds what survives of a chain, and brings the chain back with the procedure
+//! that loses the fewest blocks (decisions 58 and 76).
 //!
-//! One [`pipeline`] puts the data into a [`target`]. This module and [`from_snapshot`] turn flags into its arguments, and then start
-//! the chain, whose older blocks follow.
+//! Every restore runs the same [`pipeline`], which puts the data into a [`target`]. This module and
+//! [`from_snapshot`] turn their flags into the pipeline's arguments, and start the chain when the
+//! pipeline is done. The chain's *history*, its older blocks, is delivered after that start.
 
 mod backup;
 mod chain;
@@ -45,8 +47,9 @@ use crate::{
     up::{self, Overrides, Startup},
 };
 
-const CONSENT: &str = "Consent";
-const NEW_SITE: &str = "The restored site";
+// Headings in the help text.
+const CONSENT_HEADING: &str = "Consent";
+const NEW_SITE_HEADING: &str = "The restored site";
 
 /// Arguments of `axolotl restore`.
 #[derive(Args, Clone, Debug, Default)]
@@ -94,42 +97,42 @@ pub struct RestoreArgs {
     #[command(flatten)]
     output: OutputArgs,
     /// Accept the loss of all blocks after the plan's last one.
-    #[arg(long, help_heading = CONSENT)]
+    #[arg(long, help_heading = CONSENT_HEADING)]
     accept_data_loss: bool,
     /// Confirm that the lost registry and validators are off for good, and not merely unreachable.
-    #[arg(long, help_heading = CONSENT)]
+    #[arg(long, help_heading = CONSENT_HEADING)]
     old_site_is_off: bool,
     /// JSON-RPC address that must not answer, besides those of the nodes in the backup; repeat for each.
-    #[arg(long, value_name = "URL", help_heading = CONSENT)]
+    #[arg(long, value_name = "URL", help_heading = CONSENT_HEADING)]
     old_node: Vec<String>,
     /// For a forced recovery of a chain with offline keys: file from `axolotl authority accept-loss`.
-    #[arg(long, value_name = "FILE", help_heading = CONSENT)]
+    #[arg(long, value_name = "FILE", help_heading = CONSENT_HEADING)]
     approvals: Option<PathBuf>,
     /// Appointment of the authority key, from `axolotl authority appoint`.
-    #[arg(long, value_name = "FILE", help_heading = CONSENT)]
+    #[arg(long, value_name = "FILE", help_heading = CONSENT_HEADING)]
     appointment: Option<PathBuf>,
     /// For a restart: file with the authority key, unless the registry or backup has it, or AUTHORITY_COMMAND signs.
-    #[arg(long, value_name = "FILE", help_heading = CONSENT)]
+    #[arg(long, value_name = "FILE", help_heading = CONSENT_HEADING)]
     authority_key: Option<PathBuf>,
     /// Validators after a restart, 1 to 10 [default: as before].
-    #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(1..=10), help_heading = NEW_SITE)]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(1..=10), help_heading = NEW_SITE_HEADING)]
     nodes: Option<u8>,
     /// Spares, 0 to 16 [default: as before].
-    #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(0..=i64::from(MAX_SPARES)), help_heading = NEW_SITE)]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(0..=i64::from(MAX_SPARES)), help_heading = NEW_SITE_HEADING)]
     spares: Option<u8>,
     /// JSON-RPC port for clients [default: as before].
-    #[arg(long, env = "GATEWAY_PORT", value_name = "PORT", value_parser = value::within("a port", 1..=u16::MAX), help_heading = NEW_SITE)]
+    #[arg(long, env = "GATEWAY_PORT", value_name = "PORT", value_parser = value::within("a port", 1..=u16::MAX), help_heading = NEW_SITE_HEADING)]
     port: Option<u16>,
     /// Port of the registry [default: as before].
-    #[arg(long, env = "REGISTRY_PORT", value_name = "PORT", value_parser = value::within("a port", 1..=u16::MAX), help_heading = NEW_SITE)]
+    #[arg(long, env = "REGISTRY_PORT", value_name = "PORT", value_parser = value::within("a port", 1..=u16::MAX), help_heading = NEW_SITE_HEADING)]
     registry_port: Option<u16>,
     /// Time for the chain to take transactions, once its data is in place.
-    #[arg(long, default_value = "10m", value_parser = options::time, value_name = "TIME", help_heading = NEW_SITE)]
+    #[arg(long, default_value = "10m", value_parser = options::time, value_name = "TIME", help_heading = NEW_SITE_HEADING)]
     timeout: Duration,
 }
 
 impl RestoreArgs {
-    /// Returns the start of the restored site.
+    /// Returns the parameters with which the restored site is started.
     fn startup(
         &self,
         settings: &mut Settings,
@@ -149,32 +152,33 @@ impl RestoreArgs {
 /// Plans a restore and, unless it is a dry run, carries it out.
 ///
 /// # Errors
-/// When nothing can be restored, a consent or an approval is missing, or the chain does not start. No data is overwritten.
+/// When nothing can be restored, a consent or an approval is missing, or the chain does not start.
+/// No data is overwritten.
 pub async fn run(
     mut args: RestoreArgs,
     mut settings: Settings,
     environment: Environment,
 ) -> anyhow::Result<ExitCode> {
-    let target = match (
-        args.claims.as_deref().map(MountedClaims::under),
-        &args.unpack,
-    ) {
-        (Some(claims), _) => {
-            claims.direct(&mut args, &mut settings.sources);
-            Target::Claims(claims)
-        }
-        (None, Some(directory)) => Target::Files(directory.clone()),
-        (None, None) if args.no_start => Target::StoppedSite,
-        (None, None) => Target::Site,
+    let target = if let Some(claims) = args.claims.as_deref().map(MountedClaims::under) {
+        claims.direct(&mut args, &mut settings.sources);
+        Target::Claims(claims)
+    } else if let Some(directory) = &args.unpack {
+        Target::Files(directory.clone())
+    } else if args.no_start {
+        Target::StoppedSite
+    } else {
+        Target::Site
     };
-    args.spares
-        .iter()
-        .for_each(|spares| settings.sources.set("SPARE_NODES", spares.to_string()));
+    if let Some(spares) = args.spares {
+        settings.sources.set("SPARE_NODES", spares.to_string());
+    }
+
     let Prepared {
         mut report,
         decision,
         history,
     } = Box::pin(pipeline::run(&args, &target, &mut settings, &environment)).await?;
+
     if !target.leaves_site_alone(&args) {
         match target {
             Target::Site => {
@@ -183,21 +187,27 @@ pub async fn run(
                     return Ok(code);
                 }
             }
-            Target::StoppedSite => output::note(&hand_over(&args, &settings)?),
+            Target::StoppedSite => output::note(&manual_start_instructions(&args, &settings)?),
             _ => {}
         }
-        report.iter_mut().for_each(|report| report.restored = true);
+        if let Some(report) = &mut report {
+            report.restored = true;
+        }
     }
-    match report {
-        Some(report) if args.output.json => output::print_json(&report)?,
-        None if args.output.json => output::print_json(&serde_json::json!({ "restored": true }))?,
-        _ if args.dry_run => output::note("Nothing was changed."),
-        _ => {}
+
+    if args.output.json {
+        match report {
+            Some(report) => output::print_json(&report)?,
+            None => output::print_json(&serde_json::json!({ "restored": true }))?,
+        }
+    } else if args.dry_run {
+        output::note("Nothing was changed.");
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Starts the restored site, passes the operator's decision to its registry, and delivers the history.
+/// Starts the restored site and delivers its history. `decision` is the takeover or forced recovery
+/// that the site's registry must be asked for.
 async fn start(
     args: &RestoreArgs,
     mut settings: Settings,
@@ -206,7 +216,10 @@ async fn start(
     history: Option<Pending>,
 ) -> anyhow::Result<ExitCode> {
     let startup = args.startup(&mut settings, environment)?;
-    let steering = async {
+
+    // The launch waits for the chain to take transactions, which the chain cannot do until the
+    // registry has the decision. So both run concurrently, and a refused decision ends the wait.
+    let submit_decision = async {
         match &decision {
             Some(decision) => decision.pass_on(&startup, &settings.sources).await,
             None => std::future::pending().await,
@@ -214,11 +227,12 @@ async fn start(
     };
     let code = tokio::select! {
         started = Box::pin(up::launch(startup.clone(), &settings)) => started?,
-        Err(refusal) = steering => return Err(refusal),
+        Err(refusal) = submit_decision => return Err(refusal),
     };
     if code != ExitCode::SUCCESS {
         return Ok(code);
     }
+
     if let Some(file) = &settings.sources.config
         && args.site.directory()?.starts_with(SERVICE_DIRECTORY)
     {
@@ -227,22 +241,23 @@ async fn start(
             file.path.display()
         ));
     }
+
     if let Some(history) = history {
         Box::pin(history.deliver(&startup, &settings.sources)).await?;
     }
     Ok(code)
 }
 
-/// Returns what the operator does with a site that was not started.
-fn hand_over(args: &RestoreArgs, settings: &Settings) -> anyhow::Result<String> {
+/// Returns the instructions for starting a site that was restored with `--no-start`.
+fn manual_start_instructions(args: &RestoreArgs, settings: &Settings) -> anyhow::Result<String> {
     let home = args.site.home()?;
-    let path = |name: &str| quoted(&home.join(name).to_string_lossy());
-    let file = settings::file_of(&args.site, &settings.sources)?;
+    let path_in_home = |name: &str| quoted(&home.join(name).to_string_lossy());
+    let settings_file = settings::file_of(&args.site, &settings.sources)?;
     Ok(format!(
         "Restored, and started nothing. Check that {} has the chain's tokens and TLS, and start the registry with it on {}. Move each \
          of {}/nodeK/data to its machine, and keep no copy: two nodes with one key would double-sign (docs/disasters.md).",
-        quoted(&file.to_string_lossy()),
-        path("registry"),
-        path("nodes")
+        quoted(&settings_file.to_string_lossy()),
+        path_in_home("registry"),
+        path_in_home("nodes")
     ))
 }

@@ -1,4 +1,9 @@
-//! The backup that a restore reads: an archive, a single one, or a bare snapshot.
+//! Opens and reads the backup that a restore starts from. There are three kinds:
+//!
+//! - An *archive* is a continuous backup. It has snapshots, called *bases*, and the blocks above
+//!   them, possibly of several timelines.
+//! - A *single backup* is a directory with one snapshot, the genesis and the registry's backup.
+//! - A *bare snapshot* is a file from `axolotl snapshot export`, with a separate genesis file.
 
 use std::{
     fs::{self, File},
@@ -36,36 +41,43 @@ use crate::{
     up::Startup,
 };
 
-/// A backup whose password is known.
+/// An opened backup of any kind.
 pub(super) struct Backup {
     pub(super) url: BackupUrl,
     pub(super) spec: Arc<ChainSpec>,
     /// File with the genesis document.
     pub(super) genesis: PathBuf,
-    /// A bare snapshot has none. An archive may lack it if the site's own registry survives.
+    /// The registry's backup. A bare snapshot has none. An archive is accepted without one if the
+    /// site's own registry survives.
     pub(super) registry: Option<RegistryBackup>,
-    blocks: Blocks,
+    blocks: BackupBlocks,
+    /// When the backup's contents were listed. An archive's growth is measured from this time.
     listed_at: Instant,
 }
 
 /// The registry's part of a backup.
 pub(super) struct RegistryBackup {
+    /// The file as it is stored, encrypted with the backup's password.
     pub(super) encrypted: Vec<u8>,
     pub(super) contents: Contents,
+    /// The authority key, if the backup includes it.
     pub(super) key: Option<KeyPair>,
 }
 
-enum Blocks {
+/// Where a backup has the chain's state and blocks.
+enum BackupBlocks {
     Archive(Box<Listed>),
+    /// The snapshot file of a single backup, or a bare snapshot.
     Single {
         snapshot: PathBuf,
         holdings: Box<Holdings>,
     },
 }
 
-/// The verified way from a backup's state to one of its blocks.
+/// A verified part of a backup: a snapshot, and the blocks that lead from it to block `end`.
 pub(super) struct Span {
     pub(super) end: Position,
+    /// The archive's base and segments. `None` for a snapshot file, whose state is that of `end`.
     route: Option<Route>,
 }
 
@@ -74,23 +86,26 @@ pub(super) fn snapshot_holdings(
     snapshot: &Path,
     spec: &Arc<ChainSpec>,
 ) -> anyhow::Result<Holdings> {
-    let counted = File::open(snapshot).ok().and_then(older_blocks_in);
-    let (older, history) = read_file(snapshot, |file| match counted {
-        Some(older) if older > 0 => Ok((older, verify_state(spec, file)?)),
-        // The whole file shows what is wrong with its end.
+    // The file's last record counts the older blocks, so they need not be read now.
+    let recorded_count = File::open(snapshot).ok().and_then(older_blocks_in);
+    let (older_blocks, history) = read_file(snapshot, |file| match recorded_count {
+        Some(count) if count > 0 => Ok((count, verify_state(spec, file)?)),
+        // The last record is damaged, or counts no older block. Verifying the whole file reports
+        // the damage, if there is any.
         _ => {
             let (contents, history) = verify_history(spec, file)?;
             Ok((contents.older_blocks, history))
         }
     })?;
 
-    let oldest = Height(history.height().0.saturating_sub(older));
+    let oldest = Height(history.height().0.saturating_sub(older_blocks));
     Ok(Holdings {
         oldest_block: oldest.max(spec.origin().first_block()),
         position: history.position(),
     })
 }
 
+/// Parses the location of a backup, and makes a directory's path absolute.
 fn absolute_url(source: &Path) -> anyhow::Result<BackupUrl> {
     Ok(match url_of(source)? {
         BackupUrl::Directory(path) => BackupUrl::Directory(std::path::absolute(path)?),
@@ -99,35 +114,35 @@ fn absolute_url(source: &Path) -> anyhow::Result<BackupUrl> {
 }
 
 impl Backup {
-    /// Opens SOURCE, or else the archive of the site's settings. `own` are those that its registry was started with.
+    /// Opens the backup that the `SOURCE` argument names, or else the archive at `BACKUP_URL`.
+    /// Returns `None` if there is neither.
+    ///
+    /// `site_settings` are those that the site's surviving registry was started with. They supply
+    /// the backup settings that the caller does not give.
     pub(super) fn find(
         args: &RestoreArgs,
-        up: &Startup,
-        own: Option<&SavedSettings>,
+        startup: &Startup,
+        site_settings: Option<&SavedSettings>,
         sources: &Sources,
         work: &Path,
     ) -> anyhow::Result<Option<Self>> {
         let setting = |name| {
-            up.plan
+            startup
+                .plan
                 .text(Role::Registry, name)
-                .or_else(|| Some(&own?.get(Role::Registry, name)?.value))
+                .or_else(|| Some(&site_settings?.get(Role::Registry, name)?.value))
                 .map(PathBuf::from)
         };
+        let flag_or_setting = |flag: &Option<PathBuf>, name| flag.clone().or_else(|| setting(name));
+        let flags = &args.access;
         let access = AccessArgs {
-            password_file: args
-                .access
-                .password_file
-                .clone()
-                .or_else(|| setting("BACKUP_PASSWORD_FILE")),
-            credentials_file: args
-                .access
-                .credentials_file
-                .clone()
-                .or_else(|| setting("BACKUP_CREDENTIALS_FILE")),
+            password_file: flag_or_setting(&flags.password_file, "BACKUP_PASSWORD_FILE"),
+            credentials_file: flag_or_setting(&flags.credentials_file, "BACKUP_CREDENTIALS_FILE"),
         };
-        let Some(source) = args.source.clone().or_else(|| setting("BACKUP_URL")) else {
+        let Some(source) = flag_or_setting(&args.source, "BACKUP_URL") else {
             return Ok(None);
         };
+
         if let Some(genesis) = &args.genesis {
             ensure!(
                 source.is_file(),
@@ -138,6 +153,7 @@ impl Backup {
             );
             return Self::of_snapshot(&source, genesis).map(Some);
         }
+
         ensure!(
             !args.source.as_deref().is_some_and(Path::is_file),
             Usage(format!(
@@ -145,23 +161,27 @@ impl Backup {
                 source.display()
             ))
         );
-        match Self::open(&source, &access, own.is_some(), sources, work) {
-            Err(error)
-                if args.source.is_none()
-                    && matches!(error.downcast_ref(), Some(ArchiveError::NoArchive)) =>
-            {
+
+        let opened = Self::open(&source, &access, site_settings.is_some(), sources, work);
+        if args.source.is_some() {
+            return opened.map(Some);
+        }
+
+        // The operator named no backup, so the restore can go on if `BACKUP_URL` has no archive.
+        match opened {
+            Ok(backup) => Ok(Some(backup)),
+            Err(error) if matches!(error.downcast_ref(), Some(ArchiveError::NoArchive)) => {
                 output::note(&format!("warning: BACKUP_URL: {error:#}"));
                 Ok(None)
             }
-            Err(error) if args.source.is_none() => {
+            Err(error) => {
                 Err(error
                     .context("BACKUP_URL (`axolotl up` and `axolotl recover` work without it)"))
             }
-            opened => opened.map(Some),
         }
     }
 
-    /// Verifies the state in a snapshot file.
+    /// Opens a bare snapshot, and verifies its state.
     fn of_snapshot(snapshot: &Path, genesis: &Path) -> anyhow::Result<Self> {
         let (_, spec) = genesis_of(genesis)?;
         let holdings = Box::new(snapshot_holdings(snapshot, &spec)?);
@@ -171,11 +191,13 @@ impl Backup {
             spec,
             genesis: genesis.to_owned(),
             registry: None,
-            blocks: Blocks::Single { snapshot, holdings },
+            blocks: BackupBlocks::Single { snapshot, holdings },
             listed_at: Instant::now(),
         })
     }
 
+    /// Opens a single backup or an archive, and decrypts the registry's backup in it. An archive's
+    /// genesis is written to `work`.
     fn open(
         source: &Path,
         access: &AccessArgs,
@@ -185,7 +207,8 @@ impl Backup {
     ) -> anyhow::Result<Self> {
         let url = absolute_url(source)?;
         let single = plain_directory(&url).map(single_in).transpose()?;
-        let (password, name) = (access.password()?, || url.to_string());
+        let password = access.password()?;
+        let name = || url.to_string();
         let decrypt = |file: Vec<u8>| {
             let (key, json) = registry_backup::decrypt(&password, &file).with_context(name)?;
             let contents = serde_json::from_slice::<Contents>(&json).with_context(name)?;
@@ -195,9 +218,11 @@ impl Backup {
                 key,
             })
         };
+
         if let Some(single) = single {
-            let [registry, genesis, snapshot] =
-                [REGISTRY, GENESIS, CHAIN].map(|name| single.file(name));
+            let registry = single.file(REGISTRY);
+            let genesis = single.file(GENESIS);
+            let snapshot = single.file(CHAIN);
             let registry = Some(decrypt(fs::read(&registry).at("read", &registry)?)?);
             return Ok(Self {
                 url,
@@ -205,6 +230,7 @@ impl Backup {
                 ..Self::of_snapshot(&snapshot, &genesis)?
             });
         }
+
         let listed = Listed::open(&url, access, &password, sources)?;
         let registry = match listed.archive.registry() {
             Ok(file) => Some(decrypt(file)?),
@@ -226,30 +252,36 @@ impl Backup {
             spec: listed.genesis(&genesis).with_context(name)?,
             url,
             genesis,
-            blocks: Blocks::Archive(listed.into()),
+            blocks: BackupBlocks::Archive(listed.into()),
             listed_at: Instant::now(),
         })
     }
 
     /// Opens the archive to which the restored chain will write, unless that is this backup.
     ///
-    /// An archive that cannot be read, or is another chain's, stops no restore.
+    /// If that archive cannot be read or belongs to another chain, this warns and returns `None`,
+    /// so that the restore can go on.
     pub(super) fn other_archive(
         &self,
         args: &RestoreArgs,
-        up: &Startup,
+        startup: &Startup,
         sources: &Sources,
     ) -> Option<Self> {
-        let setting = |name| up.plan.text(Role::Registry, name);
-        let place = setting("BACKUP_URL").filter(|place| !self.is_at(place))?;
-        let file = |name, flag: &Option<PathBuf>| setting(name).map(PathBuf::from).or(flag.clone());
+        let setting = |name| startup.plan.text(Role::Registry, name);
+        let destination = setting("BACKUP_URL").filter(|url| !self.is_at(url))?;
+
+        // The flags give access to the source of the restore, so here the settings come first.
+        let setting_or_flag =
+            |name, flag: &Option<PathBuf>| setting(name).map(PathBuf::from).or(flag.clone());
+        let flags = &args.access;
+        let password_file = setting_or_flag("BACKUP_PASSWORD_FILE", &flags.password_file)?;
         let access = AccessArgs {
-            password_file: Some(file("BACKUP_PASSWORD_FILE", &args.access.password_file)?),
-            credentials_file: file("BACKUP_CREDENTIALS_FILE", &args.access.credentials_file),
+            password_file: Some(password_file),
+            credentials_file: setting_or_flag("BACKUP_CREDENTIALS_FILE", &flags.credentials_file),
         };
 
         let open = || {
-            let url = absolute_url(Path::new(place))?;
+            let url = absolute_url(Path::new(destination))?;
             let listed = Listed::open_if_reachable(&url, &access, &access.password()?, sources)?;
             ensure!(
                 listed.archive.genesis() == self.spec.chain.genesis,
@@ -260,7 +292,7 @@ impl Backup {
                 spec: Arc::clone(&self.spec),
                 genesis: self.genesis.clone(),
                 registry: None,
-                blocks: Blocks::Archive(listed.into()),
+                blocks: BackupBlocks::Archive(listed.into()),
                 listed_at: Instant::now(),
             })
         };
@@ -276,46 +308,49 @@ impl Backup {
         }
     }
 
-    /// Returns the snapshots of the other backups in the directory that was named, the newest first.
+    /// Returns the snapshot files of the chain's other single backups in the directory that the
+    /// operator named, the newest first.
     pub(super) fn earlier_snapshots(&self) -> Vec<PathBuf> {
-        let (BackupUrl::Directory(directory), Some(own)) = (&self.url, self.snapshot()) else {
+        let (BackupUrl::Directory(directory), Some(own_snapshot)) = (&self.url, self.snapshot())
+        else {
             return Vec::new();
         };
         let manifests = all_in(directory).into_iter().rev();
         manifests
             .filter(|manifest| manifest.genesis_hash == self.spec.chain.genesis)
             .map(|manifest| directory.join(manifest.name).join(CHAIN))
-            .filter(|snapshot| snapshot != own)
+            .filter(|snapshot| snapshot != own_snapshot)
             .collect()
     }
 
+    /// Returns the chain's settings, if the registry saved them with its backup.
     pub(super) fn settings(&self) -> Option<&SavedSettings> {
         self.registry.as_ref()?.contents.settings.as_ref()
     }
 
     pub(super) fn is_archive(&self) -> bool {
-        matches!(self.blocks, Blocks::Archive(_))
+        matches!(self.blocks, BackupBlocks::Archive(_))
     }
 
-    /// Returns its snapshot file, unless it is an archive.
+    /// Returns the backup's snapshot file, or `None` for an archive.
     pub(super) fn snapshot(&self) -> Option<&Path> {
         match &self.blocks {
-            Blocks::Archive(_) => None,
-            Blocks::Single { snapshot, .. } => Some(snapshot),
+            BackupBlocks::Archive(_) => None,
+            BackupBlocks::Single { snapshot, .. } => Some(snapshot),
         }
     }
 
-    /// Whether it is the archive to which a registry with this `BACKUP_URL` writes.
+    /// Returns whether this is the archive to which a registry with this `BACKUP_URL` writes.
     pub(super) fn is_at(&self, url: &str) -> bool {
         self.is_archive()
             && absolute_url(Path::new(url)).is_ok_and(|url| url.to_string() == self.url.to_string())
     }
 
-    /// Returns its timelines, the latest last.
+    /// Returns the backup's timelines, the latest last.
     pub(super) fn branches(&self) -> Vec<Branch> {
         match &self.blocks {
-            Blocks::Archive(listed) => listed.branches.clone(),
-            Blocks::Single { holdings, .. } => {
+            BackupBlocks::Archive(listed) => listed.branches.clone(),
+            BackupBlocks::Single { holdings, .. } => {
                 let position: &Position = &holdings.position;
                 vec![Branch {
                     id: position.timelines.current().into(),
@@ -327,9 +362,10 @@ impl Backup {
         }
     }
 
-    /// Whether it is an archive with another block at a copy's last height.
+    /// Returns whether this is an archive that has a different block at the height of `copy`, the
+    /// last block of another copy of the chain.
     pub(super) fn contradicts(&self, copy: &Position) -> anyhow::Result<bool> {
-        let Blocks::Archive(listed) = &self.blocks else {
+        let BackupBlocks::Archive(listed) = &self.blocks else {
             return Ok(false);
         };
         match compare(&listed.archive, copy) {
@@ -338,94 +374,95 @@ impl Backup {
         }
     }
 
-    /// Returns the highest epoch that it shows.
+    /// Returns the highest epoch that occurs in the backup.
     pub(super) fn highest_epoch(&self) -> Epoch {
         match &self.blocks {
-            Blocks::Archive(listed) => listed.highest_epoch(),
-            Blocks::Single { holdings, .. } => holdings.position.epoch,
+            BackupBlocks::Archive(listed) => listed.highest_epoch(),
+            BackupBlocks::Single { holdings, .. } => holdings.position.epoch,
         }
     }
 
-    /// Verifies and returns the blocks of a chain that come nearest to `target`.
+    /// Verifies and returns the span that ends nearest to `target`, but not above it, on the chain
+    /// with these timelines.
     pub(super) fn span(
         &mut self,
-        line: &Timelines,
+        timelines: &Timelines,
         target: Height,
     ) -> anyhow::Result<Option<Span>> {
         Ok(match &mut self.blocks {
-            Blocks::Archive(listed) => {
-                let found = listed
-                    .verify(&self.spec, |verifier| verifier.route(line, target))
+            BackupBlocks::Archive(listed) => {
+                let verified = listed
+                    .verify(&self.spec, |verifier| verifier.route(timelines, target))
                     .with_context(|| self.url.to_string())?;
-                listed
-                    .lost
-                    .drain(..)
-                    .for_each(|error| output::note(&format!("warning: {error}")));
-                found.map(|(route, end)| Span {
+                for error in listed.lost.drain(..) {
+                    output::note(&format!("warning: {error}"));
+                }
+                verified.map(|(route, end)| Span {
                     end,
                     route: Some(route),
                 })
             }
-            Blocks::Single { holdings, .. } => {
-                let Position {
-                    timelines, height, ..
-                } = &holdings.position;
-                (*height <= target && line.includes_state_of(timelines, *height)).then(|| Span {
-                    end: holdings.position.clone(),
+            BackupBlocks::Single { holdings, .. } => {
+                let position = &holdings.position;
+                let is_usable = position.height <= target
+                    && timelines.includes_state_of(&position.timelines, position.height);
+                is_usable.then(|| Span {
+                    end: position.clone(),
                     route: None,
                 })
             }
         })
     }
 
-    /// Returns the blocks that it has of the chain on `line`, unverified.
-    pub(super) fn history(&self, line: &Timelines) -> Box<dyn StoredHistory> {
+    /// Returns a reader of the backup's blocks that belong to the chain with these timelines. The
+    /// blocks are not verified.
+    pub(super) fn history(&self, timelines: &Timelines) -> Box<dyn StoredHistory> {
         let spec = Arc::clone(&self.spec);
         match &self.blocks {
-            Blocks::Archive(listed) => Box::new(ArchivedBlocks::new(
+            BackupBlocks::Archive(listed) => Box::new(ArchivedBlocks::new(
                 Arc::clone(&listed.archive),
                 spec,
                 &listed.catalog,
-                line,
+                timelines,
             )),
-            Blocks::Single { snapshot, holdings } => {
+            BackupBlocks::Single { snapshot, holdings } => {
                 let held = BlockRanges::of(holdings.oldest_block, holdings.position.height);
-                let holds = shared_blocks(line, &holdings.position.timelines, &held);
+                let shared = shared_blocks(timelines, &holdings.position.timelines, &held);
                 Box::new(SnapshotBlocks::new(
                     file_stream(snapshot.clone(), spec),
-                    holds,
+                    shared,
                 ))
             }
         }
     }
 
-    /// Returns the blocks of the chain on `line` whose packs it has lost.
-    pub(super) fn lost_packs(&self, line: &Timelines) -> BlockRanges {
+    /// Returns the blocks whose packs the archive has lost, on the chain with these timelines.
+    pub(super) fn lost_packs(&self, timelines: &Timelines) -> BlockRanges {
         match &self.blocks {
-            Blocks::Archive(listed) => listed.catalog.lost_packs(line),
-            Blocks::Single { .. } => BlockRanges::default(),
+            BackupBlocks::Archive(listed) => listed.catalog.lost_packs(timelines),
+            BackupBlocks::Single { .. } => BlockRanges::default(),
         }
     }
 
-    /// Loads the state of a span's base into a new chain.
+    /// Imports the snapshot at which a span starts into a new chain.
     pub(super) fn load_base(&self, span: &Span, chain: &Chain) -> anyhow::Result<()> {
         match (&self.blocks, &span.route) {
-            (Blocks::Archive(listed), Some(route)) => {
+            (BackupBlocks::Archive(listed), Some(route)) => {
                 listed.archive.read_base(&route.base, |snapshot| {
                     chain.snapshots().import_state(snapshot)
                 })??;
                 Ok(())
             }
-            (Blocks::Single { snapshot, .. }, _) => {
+            (BackupBlocks::Single { snapshot, .. }, _) => {
                 read_file(snapshot, |file| Ok(chain.snapshots().import_state(file)?)).map(drop)
             }
-            (Blocks::Archive(_), None) => bail!("the blocks are not of this archive"),
+            (BackupBlocks::Archive(_), None) => bail!("the blocks are not of this archive"),
         }
     }
 
-    /// Executes the blocks of a span above its base.
+    /// Executes the blocks of a span on a chain that [`Self::load_base`] has prepared.
     pub(super) fn replay(&self, span: &Span, chain: &Chain) -> anyhow::Result<()> {
-        let (Blocks::Archive(listed), Some(route)) = (&self.blocks, &span.route) else {
+        let (BackupBlocks::Archive(listed), Some(route)) = (&self.blocks, &span.route) else {
             return Ok(());
         };
         let bar = output::long_bar(route.legs.len() as u64).with_finish(CLEAR);
@@ -433,9 +470,10 @@ impl Backup {
             .try_for_each(|blocks| Ok(chain.importer().replay(&blocks?)?))
     }
 
-    /// Fails if somebody has archived blocks since the backup was opened. Waits long enough for a running archiver to do so.
+    /// Fails if the archive has grown since it was opened, which shows that the old site still
+    /// runs. Waits long enough for a running archiver to add blocks.
     pub(super) async fn ensure_still(&self) -> anyhow::Result<()> {
-        let Blocks::Archive(listed) = &self.blocks else {
+        let BackupBlocks::Archive(listed) = &self.blocks else {
             return Ok(());
         };
         let ends = listed.branches.iter().map(|branch| (branch.id, branch.end));

@@ -1,4 +1,7 @@
-//! Joins backup and disk into the chain from which new validators continue. It is verified here, once for all of them.
+//! Assembles the chain from which the new validators of a restart continue.
+//!
+//! The state comes from one disk or backup, and the older blocks from all sources. The chain is
+//! verified here once, and each validator then gets a copy of it.
 
 use std::{
     fs::{self, File},
@@ -24,25 +27,23 @@ use crate::{
     up::keys::node_password,
 };
 
-/// The files from which the chain is made, besides the backup.
+/// The files from which the chain is assembled, besides the backup.
 pub(super) struct Inputs {
     pub(super) genesis: PathBuf,
     pub(super) genesis_head: GenesisHead,
     pub(super) spec: Arc<ChainSpec>,
-    /// Data directory of the node that has the plan's last block.
+    /// Data directory of the node that supplies the state. `None` if the backup supplies it.
     pub(super) disk: Option<PathBuf>,
 }
 
 impl Inputs {
+    /// Locates the genesis and the disk that the plan takes the state from.
     pub(super) fn of(restore: &Restore<'_>) -> anyhow::Result<Self> {
-        let disk = restore.plan.state_disk().map(|disk| {
-            if disk.is_in_site {
-                restore.site.disk(&disk.name, restore.work)
-            } else {
-                Ok(std::path::absolute(&disk.name)?)
-            }
-        });
-        let disk = disk.transpose()?;
+        let disk = match restore.plan.state_disk() {
+            Some(disk) if disk.is_in_site => Some(restore.site.disk(&disk.name, restore.work)?),
+            Some(disk) => Some(std::path::absolute(&disk.name)?),
+            None => None,
+        };
 
         let genesis = restore.survey.genesis_file(disk.as_deref())?;
         let (genesis_head, spec) = genesis_of(&genesis)?;
@@ -54,16 +55,16 @@ impl Inputs {
         })
     }
 
-    /// Creates the chain of the plan's last block in a new directory, with the blocks of `older`
-    /// from `oldest` on, and closes it.
+    /// Creates a chain in a new directory, and closes it. The chain has the state of the plan's
+    /// last block, and the blocks from `oldest` on, which are read from `history_sources`.
     pub(super) fn assemble(
         &self,
         restore: &Restore<'_>,
         directory: &Path,
-        older: &Readable,
+        history_sources: &Readable,
         oldest: Height,
     ) -> anyhow::Result<Chain> {
-        let (end, backup) = (&restore.plan.end, restore.survey.backup.as_ref());
+        let end = &restore.plan.end;
         restore.startup.note(&format!(
             "Collecting the chain up to block {} …",
             end.height
@@ -76,10 +77,13 @@ impl Inputs {
             StorageOptions::default(),
             &mut |_| {},
         )?;
-        // Its lock keeps the node from starting while the blocks are read.
-        let node = self.disk.as_deref();
-        let node = node.map(|path| StoppedNode::open(path, &node_password(&restore.startup)));
-        let node = node.transpose()?;
+
+        // The open node holds the lock of its directory, so it cannot start while it is being read.
+        let node = match &self.disk {
+            Some(path) => Some(StoppedNode::open(path, &node_password(&restore.startup))?),
+            None => None,
+        };
+        let backup = restore.survey.backup.as_ref();
         match (&node, backup, &restore.plan.state) {
             (Some(node), ..) => copy_state(&node.chain, &chain, restore.work)?,
             (None, Some(backup), Some(StateSource::Backup(span))) => {
@@ -95,13 +99,14 @@ impl Inputs {
 
         // Open the sources only now: opening the node may have changed its files, which are one of
         // the sources.
-        let mut sources = older.open(restore);
+        let mut sources = history_sources.open(restore);
 
         // The open node also has the blocks that it has regained from its consensus log.
         if let Some(node) = &node {
             sources.0.insert(0, history::OfChain::boxed(&node.chain));
         }
         history::load(&chain, &mut sources, oldest)?;
+
         chain.close()?;
         Ok(chain)
     }
@@ -112,6 +117,7 @@ fn copy_state(from: &Chain, to: &Chain, work: &Path) -> anyhow::Result<()> {
     let path = work.join("state.snapshot");
     let mut file = File::create_new(&path).at("create", &path)?;
     from.snapshots().stream(&mut file, false)?;
+
     file.rewind().at("read", &path)?;
     to.snapshots().import_state(&mut file)?;
     Ok(fs::remove_file(&path).at("remove", &path)?)

@@ -1,7 +1,9 @@
-//! The target of the Helm chart and the playbooks: two empty directories or volume claims.
+//! Restores into two empty volume claims, one for `node1` and one for the registry.
 //!
-//! The restart names one validator, and the registry adds the others. A pod that filled a claim for each validator would tie all
-//! their volumes to its own zone, or host.
+//! The Helm chart runs this restore as a Job. The playbooks run it on two plain directories.
+//!
+//! The restart names only one validator, and the registry adds the others later. If one pod filled
+//! a claim for each validator, all their volumes would be bound to that pod's zone or host.
 
 use std::{
     fs,
@@ -26,9 +28,9 @@ use crate::{local::home::WORK, snapshot::restart::read_json, up::staging::Stagin
 /// The chart's values for `--old-site-is-off` and `--accept-data-loss`.
 pub(super) const CONSENTS: [&str; 2] = ["restore.oldSiteIsOff=true", "restore.acceptDataLoss=true"];
 /// The file in the work directory that stands in for `AUTHORITY_KEY_FILE`.
-const KEY_COPY: &str = "authority_key";
+const AUTHORITY_KEY_COPY: &str = "authority_key";
 
-/// Fails unless both consents are given. A Job cannot be asked.
+/// Fails unless both consents are given as flags, because a Job cannot prompt the operator.
 pub(super) fn check_consents(args: &RestoreArgs) -> anyhow::Result<()> {
     ensure!(
         args.old_site_is_off && args.accept_data_loss,
@@ -40,7 +42,8 @@ pub(super) fn check_consents(args: &RestoreArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Writes to the Job's log what becomes of a restart that is signed, but has failed with `error`.
+/// Explains in the Job's log how to continue a restart that has failed with `error` after its
+/// record was signed. Writes nothing if no record is signed yet.
 pub(super) fn explain(error: &anyhow::Error, staging: &Staging) -> anyhow::Result<()> {
     let Some(signed) = staging.restart()? else {
         return Ok(());
@@ -57,15 +60,16 @@ pub(super) fn explain(error: &anyhow::Error, staging: &Staging) -> anyhow::Resul
     Ok(())
 }
 
-/// Refuses values with which the chain would lose protection, spares or history.
+/// Fails if the chart's values or the inventory lack saved settings, so that the chain would lose
+/// security settings, spares or history.
 pub(super) fn check_settings(saved: &SavedSettings, sources: &Sources) -> anyhow::Result<()> {
-    let with_value = |name: String| match name.as_str() {
+    let with_helm_name = |name: String| match name.as_str() {
         "SPARE_NODES" => format!("{name} (in Helm, nodes.spares)"),
         _ => format!("{name} (in Helm, settings.{})", name.to_lowercase()),
     };
     let missing: Vec<String> = lacking(saved, sources)
         .into_iter()
-        .map(with_value)
+        .map(with_helm_name)
         .collect();
     ensure!(
         missing.is_empty(),
@@ -76,6 +80,7 @@ pub(super) fn check_settings(saved: &SavedSettings, sources: &Sources) -> anyhow
             missing.join(", ")
         ))
     );
+
     if !saved.is_complete() {
         output::note(
             "warning: the backup lacks some or all of the chain's settings; check that it gets its tokens and TLS",
@@ -84,7 +89,7 @@ pub(super) fn check_settings(saved: &SavedSettings, sources: &Sources) -> anyhow
     Ok(())
 }
 
-/// Replaces the staged record by its approved copy.
+/// Replaces the staged restart record by the copy in `file`, which carries the approvals.
 pub(super) fn take_approvals(file: &Path, staging: &Staging) -> anyhow::Result<()> {
     let approved: SignedRecord = read_json(file).context("restore.approvals")?;
     ensure!(
@@ -106,6 +111,7 @@ pub(super) struct MountedClaims {
 }
 
 impl MountedClaims {
+    /// Returns the claims that are mounted in the directory `mounts`.
     pub(super) fn under(mounts: &Path) -> Self {
         Self {
             node: mounts.join("node1"),
@@ -113,22 +119,29 @@ impl MountedClaims {
         }
     }
 
-    /// Makes the arguments name the site in which the restart is staged, and the registry's key. In node1's claim, a staged validator
-    /// outlives a Job that lacks approvals, and needs no copy.
+    /// Points the restore at its home, in which the restart is staged, and at the authority key.
+    ///
+    /// The home is inside node1's claim. A staged validator therefore outlives a Job that fails for
+    /// lack of approvals, and can be moved into place without a copy.
     pub(super) fn direct(&self, args: &mut RestoreArgs, sources: &mut Sources) {
-        const KEY: &str = "AUTHORITY_KEY_FILE";
+        const KEY_SETTING: &str = "AUTHORITY_KEY_FILE";
         let home = self.node.join(WORK);
-        let file = |name: &str| {
+        let path_setting = |name: &str| {
             sources
                 .get(Role::Registry, name)
                 .map(|value| PathBuf::from(value.text))
         };
-        if let Some(key) = file(KEY) {
-            if key.exists() || file("AUTHORITY_COMMAND").is_none() {
-                args.authority_key.get_or_insert(key);
+
+        if let Some(key_file) = path_setting(KEY_SETTING) {
+            // The key file need not exist if `AUTHORITY_COMMAND` signs instead.
+            if key_file.exists() || path_setting("AUTHORITY_COMMAND").is_none() {
+                args.authority_key.get_or_insert(key_file);
             }
-            // Adoption writes the key, and a mounted Secret is read-only.
-            sources.set(KEY, home.join(KEY_COPY).display().to_string());
+
+            // Creating the registry's store writes the key to `AUTHORITY_KEY_FILE`. A mounted
+            // Secret is read-only, so the setting must name another file.
+            let key_copy = home.join(AUTHORITY_KEY_COPY);
+            sources.set(KEY_SETTING, key_copy.display().to_string());
         }
         args.site.home = Some(home);
     }
@@ -157,20 +170,30 @@ impl MountedClaims {
         Ok(())
     }
 
-    /// Undoes an interrupted [`Self::publish`]. The staged validator must survive: a key signs only one record for each epoch.
-    fn roll_back(&self, node: &Path) -> anyhow::Result<()> {
-        let copy = self.registry.join(WORK);
-        if !node.exists()
-            || !store::directory(&copy).exists()
-            || store::directory(&self.registry).exists()
-        {
+    /// Undoes an interrupted [`Self::publish`] by moving the files back to where they were staged.
+    ///
+    /// The validator must not be deleted and created again. Its new key would need a second restart
+    /// record, and the authority key signs only one record for each epoch.
+    fn roll_back(&self, staged_node: &Path) -> anyhow::Result<()> {
+        let registry_copy = self.registry.join(WORK);
+
+        // The store is moved last. Unless it is still staged, the claims hold a finished restore or
+        // unrelated data, and neither may be touched.
+        let was_interrupted = staged_node.exists()
+            && store::directory(&registry_copy).exists()
+            && !store::directory(&self.registry).exists();
+        if !was_interrupted {
             return Ok(());
         }
-        for (claim, staged) in [(&self.registry, copy.as_path()), (&self.node, node)] {
+
+        for (claim, staged) in [
+            (&self.registry, registry_copy.as_path()),
+            (&self.node, staged_node),
+        ] {
             for name in data_in(claim)? {
-                let place = staged.join(&name);
-                if !place.exists() {
-                    fs::rename(claim.join(name), &place).at("move to", &place)?;
+                let destination = staged.join(&name);
+                if !destination.exists() {
+                    fs::rename(claim.join(name), &destination).at("move to", &destination)?;
                 }
             }
             sync_dir(staged)?;
@@ -178,42 +201,53 @@ impl MountedClaims {
         Ok(())
     }
 
-    /// Moves the staged directories into place. The store comes last: without it, a registry neither starts the validator nor,
-    /// since it sees that claim, forms a chain.
-    fn publish(&self, node: &Path, registry: &Path) -> anyhow::Result<()> {
+    /// Moves the staged validator and registry into their claims.
+    fn publish(&self, staged_node: &Path, staged_registry: &Path) -> anyhow::Result<()> {
         self.check_empty()?;
-        let copy = self.registry.join(WORK);
-        if copy.exists() {
-            fs::remove_dir_all(&copy).at("remove", &copy)?;
+
+        // The registry was staged on node1's claim, and a rename cannot cross file systems.
+        let registry_copy = self.registry.join(WORK);
+        if registry_copy.exists() {
+            fs::remove_dir_all(&registry_copy).at("remove", &registry_copy)?;
         }
-        copy_tree(registry, &copy)?;
-        // No interruption may leave the authority key on the validator's claim. A repeated restore stages the registry again.
-        let spent = self.node.join(WORK).join("spent");
-        if spent.exists() {
-            fs::remove_dir_all(&spent).at("remove", &spent)?;
+        copy_tree(staged_registry, &registry_copy)?;
+
+        // Remove the authority key from node1's claim before the validator is moved into place, so
+        // that no interruption leaves the key there. A repeated restore stages the registry again.
+        let trash = self.node.join(WORK).join("spent");
+        if trash.exists() {
+            fs::remove_dir_all(&trash).at("remove", &trash)?;
         }
-        fs::rename(registry, &spent)
-            .and_then(|()| fs::remove_dir_all(&spent))
-            .at("remove", registry)?;
-        remove_if_there(&self.node.join(WORK).join(KEY_COPY))?;
-        for (from, claim) in [(node, &self.node), (copy.as_path(), &self.registry)] {
-            let mut names = names_in(from)?;
-            names.sort_by_key(|name| from.join(name) == store::directory(from));
+        fs::rename(staged_registry, &trash)
+            .and_then(|()| fs::remove_dir_all(&trash))
+            .at("remove", staged_registry)?;
+        remove_if_there(&self.node.join(WORK).join(AUTHORITY_KEY_COPY))?;
+
+        // Move the registry's store last, which makes an interruption harmless. A registry without
+        // a store does not start the validator, and forms no new chain while node1's claim exists.
+        for (staged, claim) in [
+            (staged_node, &self.node),
+            (registry_copy.as_path(), &self.registry),
+        ] {
+            let mut names = names_in(staged)?;
+            names.sort_by_key(|name| staged.join(name) == store::directory(staged));
             for name in names {
-                let place = claim.join(&name);
-                fs::rename(from.join(name), &place).at("move to", &place)?;
+                let destination = claim.join(&name);
+                fs::rename(staged.join(name), &destination).at("move to", &destination)?;
                 sync_dir(claim)?;
             }
         }
+
         for claim in [&self.node, &self.registry] {
-            let rest = claim.join(WORK);
-            fs::remove_dir_all(&rest).at("remove", &rest)?;
+            let work = claim.join(WORK);
+            fs::remove_dir_all(&work).at("remove", &work)?;
             sync_dir(claim)?;
         }
         Ok(())
     }
 }
 
+/// Returns the names of a claim's entries, except those of the work directory and the file system.
 fn data_in(claim: &Path) -> anyhow::Result<Vec<String>> {
     let mut names = names_in(claim)?;
     // Storage systems add directories such as `.snapshot`.

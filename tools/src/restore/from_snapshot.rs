@@ -1,4 +1,7 @@
-//! `axolotl up --from-snapshot`: a restore into an empty home, with the flags and the one consent that this command has always had.
+//! `axolotl up --from-snapshot`: a restore into an empty home.
+//!
+//! It runs the pipeline of `axolotl restore`, but takes the flags of `up`, and needs only the
+//! consent to data loss.
 
 use std::process::ExitCode;
 
@@ -20,13 +23,13 @@ use crate::{
     up::{self, Startup, UpArgs},
 };
 
-/// What a restart leaves behind, and how to get it back.
+/// Lists what this command does not restore, and how to get it back.
 const NOT_RESTORED: &str = "warning: the chain is back, but not the rest of the old site. `axolotl restore` brings more back from a backup. Or set again:
   settings, TLS and access tokens          --config FILE; without it, the ports are open to this machine's users
   spares                                   axolotl up --spares N
   old state, traces and address history    add an archive observer (docs/backup.md)";
-/// What is also left behind without the registry's backup.
-const WITHOUT_REGISTRY: &str =
+/// Continues that list for a restart that does not use the registry's backup.
+const NOT_RESTORED_WITHOUT_REGISTRY: &str =
     "  observers                                axolotl scale --observers N
   issued tokens and approvals              axolotl registry tokens create, and nodes approve";
 
@@ -41,6 +44,7 @@ pub async fn run(
 ) -> anyhow::Result<ExitCode> {
     let unsupported = "--from-snapshot starts processes only, not containers; use `axolotl restore BACKUP --docker` (see docs/disasters.md)";
     ensure!(!up.site.docker, Usage(unsupported.to_owned()));
+
     let flags = up.restart.clone();
     let startup = Startup::of(up, &mut settings, environment.clone())?;
     let path = flags.from_snapshot.unwrap_or_default();
@@ -49,7 +53,8 @@ pub async fn run(
             let backup = Single::at(&path);
             backup.check_finished()?;
             match flags.authority_key {
-                // With the key, this command has never needed the backup's password.
+                // The authority key is all that the restart needs from the registry's encrypted
+                // backup. Reading only the snapshot saves the operator from giving the password.
                 Some(_) => (backup.file(CHAIN), Some(backup.file(GENESIS))),
                 None => (path, None),
             }
@@ -61,6 +66,7 @@ pub async fn run(
             path.display()
         ))),
     };
+
     let args = RestoreArgs {
         source: Some(source),
         genesis,
@@ -81,16 +87,21 @@ pub async fn run(
     let Prepared {
         report, history, ..
     } = Box::pin(pipeline::run(&args, &target, &mut settings, &environment)).await?;
+
     if let Some(report) = report {
         output::note(&report.continuation());
         output::note(NOT_RESTORED);
         if args.genesis.is_some() {
-            output::note(WITHOUT_REGISTRY);
+            output::note(NOT_RESTORED_WITHOUT_REGISTRY);
         }
     }
+
     let code = Box::pin(up::launch(startup.clone(), &settings)).await?;
-    // In the foreground the chain has stopped by now, and its registry has served the history.
-    if let Some(history) = history.filter(|_| code == ExitCode::SUCCESS && startup.detach) {
+
+    // In the foreground, `launch` returns only when the chain has stopped. The registry has then
+    // served the older blocks in this command's stead.
+    let is_chain_running = code == ExitCode::SUCCESS && startup.detach;
+    if let Some(history) = history.filter(|_| is_chain_running) {
         Box::pin(history.deliver(&startup, &settings.sources)).await?;
     }
     Ok(code)

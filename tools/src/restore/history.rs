@@ -1,5 +1,8 @@
-//! Brings back the older blocks of a restart. The chain starts without those that somebody can serve afterwards: this command, the
-//! archiver, or the registry's reader. The others are loaded first.
+//! Restores the blocks below the one from which a restored chain continues.
+//!
+//! To shorten the outage, the chain starts without the oldest blocks if they can be served to its
+//! nodes afterwards: by this command, by the archiver, or by the registry's history reader. Those
+//! blocks are *deferred*. All others are loaded into the chain before it starts.
 
 use std::{
     cmp::Reverse,
@@ -43,14 +46,17 @@ use crate::{
     up::Startup,
 };
 
-/// Blocks that are added to a chain at a time, and their most bytes.
-const BATCH: (u64, usize) = (4_096, 16 << 20);
+/// Limit on the blocks that are added to a chain at a time.
+const MAX_BATCH_BLOCKS: u64 = 4_096;
+/// A batch ends with the block that brings it to this size.
+const MAX_BATCH_BYTES: usize = 16 << 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The wait for the nodes ends when none has added a block for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-const INTERRUPTED: &str = "interrupted; keep the backup and the old disks in place, and repeat this command or leave it to the registry";
+const INTERRUPTED_MESSAGE: &str = "interrupted; keep the backup and the old disks in place, and repeat this command or leave it to the registry";
 
-/// Several sources of one chain's blocks. The first that has a block with its receipts gives it.
+/// Several sources of one chain's blocks. A block is read from the first source that has it with
+/// its receipts, or without receipts if no source has them.
 pub(super) struct Joined(pub(super) Vec<Box<dyn StoredHistory>>);
 
 impl StoredHistory for Joined {
@@ -59,18 +65,18 @@ impl StoredHistory for Joined {
     }
 
     fn read(&mut self, height: Height) -> Option<Replacement> {
-        let mut bare = None;
+        let mut without_receipts = None;
         for block in self.0.iter_mut().filter_map(|source| source.read(height)) {
             if block.receipts.is_some() {
                 return Some(block);
             }
-            bare = Some(block);
+            without_receipts = Some(block);
         }
-        bare
+        without_receipts
     }
 }
 
-/// The blocks of an open chain, with those that it has regained from its consensus log.
+/// The blocks of an open chain, including those that it has regained from its consensus log.
 pub(super) struct OfChain(Chain);
 
 impl OfChain {
@@ -89,37 +95,39 @@ impl StoredHistory for OfChain {
     }
 }
 
-/// Returns the run of `holds` that starts at `floor`. A block is proven by the one above it, so a node can fetch nothing below a gap.
-fn run_from(floor: Height, holds: &BlockRanges) -> BlockRanges {
-    let run = holds.range_containing(floor);
-    run.map_or_else(BlockRanges::default, |run| {
-        BlockRanges::of(floor, Height(*run.end()))
-    })
+/// Returns the consecutive blocks of `blocks` from `floor` up to the first gap. A block is proven
+/// by the one above it, so a node can fetch nothing below a gap.
+fn contiguous_from(floor: Height, blocks: &BlockRanges) -> BlockRanges {
+    match blocks.range_containing(floor) {
+        Some(range) => BlockRanges::of(floor, Height(*range.end())),
+        None => BlockRanges::default(),
+    }
 }
 
-/// A source that gives only the blocks of the planned chain, although it may have others.
-struct Limited {
+/// A source that offers only the blocks of the planned chain, although it may have others.
+struct FilteredHistory {
     source: Box<dyn StoredHistory>,
-    blocks: BlockRanges,
+    planned_blocks: BlockRanges,
 }
 
-impl StoredHistory for Limited {
+impl StoredHistory for FilteredHistory {
     fn holds(&self) -> BlockRanges {
-        self.source.holds().intersection(&self.blocks)
+        self.source.holds().intersection(&self.planned_blocks)
     }
 
     fn read(&mut self, height: Height) -> Option<Replacement> {
-        self.blocks.range_containing(height)?;
+        self.planned_blocks.range_containing(height)?;
         self.source.read(height)
     }
 }
 
-/// The sources of a plan, with a directory in place of each of the site's disks.
+/// The history sources of a plan, ready to be opened: each disk of the site is resolved to a
+/// directory.
 #[derive(Clone)]
 pub(super) struct Readable(Vec<Source>);
 
 impl Readable {
-    /// Returns the sources that a chain does not run on: backups, and disks outside the site.
+    /// Returns the backups and the disks outside the site, which no restored node will run on.
     fn outside_site(restore: &Restore<'_>) -> Self {
         let mut sources = restore.history.sources.clone();
         sources.retain(|source| !matches!(source.location, Location::SiteDisk { .. }));
@@ -132,7 +140,8 @@ impl Readable {
         state_disk: Option<&Path>,
     ) -> anyhow::Result<Self> {
         let state_label = restore.plan.state_disk().map(|disk| &disk.name);
-        // A Docker volume must be copied to be read, which only pays for blocks that others lack.
+        // A Docker volume must be copied to be read. That is only worthwhile if the volume has
+        // blocks that the other sources lack.
         let needs_copies = restore.site.home().is_none();
 
         let mut readable = Vec::new();
@@ -152,11 +161,11 @@ impl Readable {
         Ok(Self(readable))
     }
 
-    /// Opens the sources. One that fails is left out: the others may have its blocks, and the
-    /// chain's check fails if they do not.
+    /// Opens the sources. A source that cannot be opened is left out with a warning, because others
+    /// may have its blocks. If none does, the restored chain reports those blocks as missing.
     pub(super) fn open(&self, restore: &Restore<'_>) -> Joined {
         let opened = self.0.iter().filter_map(|source| {
-            open(source, restore)
+            open_source(source, restore)
                 .inspect_err(|error| {
                     output::note(&format!("warning: cannot read old blocks: {error:#}"));
                 })
@@ -165,8 +174,9 @@ impl Readable {
         Joined(opened.collect())
     }
 
-    /// Returns the files and directories, the one with the highest block first. Nodes fetch from
-    /// the top down, so a reader of lower blocks would wait in vain for its turn.
+    /// Returns the paths of the snapshots and directories, in the order in which to read them:
+    /// redundant sources last, and otherwise the one with the highest block first. Nodes fetch from
+    /// the top down, so a reader that started with lower blocks would wait in vain for requests.
     fn paths(&self) -> Vec<&PathBuf> {
         let mut sources: Vec<&Source> = self.0.iter().collect();
         sources.sort_by_key(|source| (source.is_redundant, Reverse(source.blocks.last())));
@@ -189,30 +199,35 @@ fn archive_at<'a>(location: &Location, survey: &'a Survey) -> Option<&'a Backup>
     }
 }
 
-fn open(source: &Source, restore: &Restore<'_>) -> anyhow::Result<Box<dyn StoredHistory>> {
-    let blocks = source.blocks.clone();
-    let source: Box<dyn StoredHistory> = match &source.location {
+/// Opens a source for reading the blocks that it has of the planned chain.
+fn open_source(source: &Source, restore: &Restore<'_>) -> anyhow::Result<Box<dyn StoredHistory>> {
+    let planned_blocks = source.blocks.clone();
+    let history: Box<dyn StoredHistory> = match &source.location {
         Location::Directory(path) => Box::new(KeptBlocks::open(path, restore.survey.origin())?),
         Location::Snapshot(path, spec) => {
             let stream = file_stream(path.clone(), Arc::clone(spec));
-            Box::new(SnapshotBlocks::new(stream, blocks.clone()))
+            Box::new(SnapshotBlocks::new(stream, planned_blocks.clone()))
         }
         location => archive_at(location, &restore.survey)
             .expect("a readable source is a directory, a snapshot or a surveyed archive")
             .history(&restore.plan.end.timelines),
     };
-    Ok(Box::new(Limited { source, blocks }))
+    Ok(Box::new(FilteredHistory {
+        source: history,
+        planned_blocks,
+    }))
 }
 
 /// The blocks that a chain starts without, and the sources that have them.
 pub(super) struct Deferred {
-    /// Those that the plan has promised.
+    /// The deferred blocks that the plan has promised. The restore fails if they do not come back.
     pub(super) blocks: BlockRanges,
     sources: Readable,
 }
 
 impl Deferred {
-    /// For a chain that continues on its validators. It gets whatever it lacks of the other sources.
+    /// Returns the deferred history of a chain that continues on its surviving validators. No block
+    /// is promised, but the nodes get those that they lack and a source outside the site has.
     pub(super) fn of_survivors(restore: &Restore<'_>) -> Self {
         Self {
             blocks: BlockRanges::default(),
@@ -220,41 +235,47 @@ impl Deferred {
         }
     }
 
-    /// For a restart. It defers the oldest blocks, as far as somebody can serve them after the start.
+    /// Returns the deferred history of a restart: the oldest blocks, up to the first one that
+    /// cannot be served after the start.
     pub(super) fn of_restart(restore: &Restore<'_>, sources: &Readable) -> Self {
-        let archived_to = restore.startup.plan.text(Role::Registry, "BACKUP_URL");
+        let backup_url = restore.startup.plan.text(Role::Registry, "BACKUP_URL");
         let is_served_later = |source: &Source| match archive_at(&source.location, &restore.survey)
         {
+            // An archive is served by this command if it starts the chain, or by the archiver if
+            // the chain goes on writing to that archive.
             Some(archive) => {
-                restore.target.is_started() || archived_to.is_some_and(|url| archive.is_at(url))
+                restore.target.is_started() || backup_url.is_some_and(|url| archive.is_at(url))
             }
-            // The registry's pod lacks the Job's disks, and the playbooks move them.
+            // Old disks cannot be read later: the registry's pod does not mount the disks of the
+            // restore Job, and the playbooks move them away.
             None if matches!(restore.target, Target::Claims(_)) => {
                 matches!(source.location, Location::Snapshot(..))
             }
             None => true,
         };
-        let mut later = sources.clone();
-        later.0.retain(is_served_later);
+        let mut later_sources = sources.clone();
+        later_sources.0.retain(is_served_later);
 
         let is_archive = |source: &Source| archive_at(&source.location, &restore.survey).is_some();
-        let (archives, files) = later.0.iter().cloned().partition(is_archive);
+        let (archives, files) = later_sources.0.iter().cloned().partition(is_archive);
         let in_archives = Readable(archives).open(restore).holds();
 
-        // The archiver can finish alone if the few blocks above its archive are loaded first.
+        // If the archives reach down to the oldest block, defer only their blocks. The few blocks
+        // above them are then loaded before the start, and the archiver can finish on its own.
         let oldest = restore.history.oldest_block();
-        let available = if in_archives.contains(oldest) {
+        let deferrable = if in_archives.contains(oldest) {
             in_archives
         } else {
             in_archives.union(&Readable(files).open(restore).holds())
         };
         Self {
-            blocks: run_from(oldest, &available),
-            sources: later,
+            blocks: contiguous_from(oldest, &deferrable),
+            sources: later_sources,
         }
     }
 
-    /// Notes that the directory `old` is about to move to `new`.
+    /// Updates the paths of the sources inside the directory `old`, which is about to move. `new`
+    /// returns the destination, and is called only if a source is affected.
     pub(super) fn follow_move(
         &mut self,
         old: &Path,
@@ -270,8 +291,8 @@ impl Deferred {
         Ok(())
     }
 
-    /// Names the files to the registry with this data directory, which reads them while no other
-    /// reader does. A later restore of the site finds them there too.
+    /// Writes the paths of the sources into a registry's data directory. The registry serves their
+    /// blocks while no other reader does, and a later restore of the site finds the paths there.
     pub(super) fn leave_to_registry(&self, data_dir: &Path) -> anyhow::Result<()> {
         let paths = self.sources.paths();
         if paths.is_empty() {
@@ -280,7 +301,7 @@ impl Deferred {
         restored_from::write(data_dir, &paths)
     }
 
-    /// Opens the sources, once they are where they stay.
+    /// Opens the sources, which must have been moved to their final paths by now.
     pub(super) fn open(self, restore: &Restore<'_>) -> Pending {
         Pending {
             sources: self.sources.open(restore),
@@ -290,21 +311,21 @@ impl Deferred {
     }
 }
 
-/// History that this command serves once the chain runs.
+/// Deferred history with its sources open, which this command serves once the chain runs.
 pub(super) struct Pending {
     sources: Joined,
     deferred: Deferred,
+    /// Keeps the temporary copies of Docker volumes from being deleted while they are served.
     work: Option<TempDir>,
 }
 
 impl Pending {
-    /// Takes the directory for temporary files, and keeps it if it has the copy of a Docker volume.
+    /// Takes over the directory for temporary files. The directory is deleted at once, unless a
+    /// source is inside it, as the copy of a Docker volume is.
     pub(super) fn keeping(mut self, work: TempDir) -> Self {
         let paths = self.deferred.sources.paths();
-        self.work = paths
-            .iter()
-            .any(|path| path.starts_with(work.path()))
-            .then_some(work);
+        let contains_source = paths.iter().any(|path| path.starts_with(work.path()));
+        self.work = contains_source.then_some(work);
         self
     }
 
@@ -313,55 +334,69 @@ impl Pending {
         if self.sources.0.is_empty() {
             return Ok(());
         }
+
         let registry = site::operator(startup, sources).context("its registry is not running");
         let served = async { self.serve(&registry?).await };
 
-        // Starting the chain has replaced the default action of both signals for good.
+        // Starting the chain has installed handlers for both signals, and tokio never removes them.
+        // The signals would be ignored unless they are handled here.
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
         let outcome = tokio::select! {
             outcome = served => outcome,
-            _ = interrupt.recv() => Err(anyhow!(INTERRUPTED)),
-            _ = terminate.recv() => Err(anyhow!(INTERRUPTED)),
+            _ = interrupt.recv() => Err(anyhow!(INTERRUPTED_MESSAGE)),
+            _ = terminate.recv() => Err(anyhow!(INTERRUPTED_MESSAGE)),
         };
         outcome.context("the chain runs, but lacks older blocks")
     }
 
+    /// Does the work of [`Self::deliver`]. Fails if a promised block is still missing afterwards.
     async fn serve(self, registry: &RegistryClient) -> anyhow::Result<()> {
-        let (reader, promised) = (HistoryReader::new(registry, None), self.deferred.blocks);
+        let reader = HistoryReader::new(registry, None);
+        let promised = self.deferred.blocks;
+
         let missing = reader.ask().await?.missing;
-        let wanted = missing.intersection(&self.sources.holds());
-        let left = match wanted.is_empty() {
-            true => missing,
-            false => {
-                output::note(&format!(
-                    "The chain takes transactions. Restoring {wanted}; if you interrupt this, the registry or a repeated command continues."
-                ));
-                reader.serve(Box::new(self.sources)).await?
-            }
+        let to_serve = missing.intersection(&self.sources.holds());
+        let still_missing = if to_serve.is_empty() {
+            missing
+        } else {
+            output::note(&format!(
+                "The chain takes transactions. Restoring {to_serve}; if you interrupt this, the registry or a repeated command continues."
+            ));
+            reader.serve(Box::new(self.sources)).await?
         };
-        let lost = left.intersection(&promised);
+
+        let lost = still_missing.intersection(&promised);
         ensure!(
             lost.is_empty(),
             "the backup could not supply {lost}. `axolotl snapshot serve` takes them from another backup or a node's data"
         );
         drop(self.work);
-        if let Some(floor) = promised.union(&wanted.without(&left)).first() {
-            output::note(&match await_nodes(registry, floor).await? {
-                true => format!("The old blocks are back, from block {floor} on."),
-                false => "warning: the history is back, but some nodes make no progress in copying it; `axolotl status` names them".to_owned(),
-            });
+
+        // Some node holds each restored block now, and the other nodes copy it from their peers.
+        let restored = promised.union(&to_serve.without(&still_missing));
+        let Some(floor) = restored.first() else {
+            return Ok(());
+        };
+        if await_backfill(registry, floor).await? {
+            output::note(&format!("The old blocks are back, from block {floor} on."));
+        } else {
+            output::note(
+                "warning: the history is back, but some nodes make no progress in copying it; `axolotl status` names them",
+            );
         }
         Ok(())
     }
 }
 
-/// Waits until no node is fetching blocks above `floor`; returns `false` if they stall.
-async fn await_nodes(registry: &RegistryClient, floor: Height) -> anyhow::Result<bool> {
-    let (mut least, mut deadline) = (u64::MAX, Instant::now());
+/// Waits until no healthy node is backfilling blocks at or above `floor`. Returns `false` if the
+/// nodes make no progress for [`STALL_TIMEOUT`].
+async fn await_backfill(registry: &RegistryClient, floor: Height) -> anyhow::Result<bool> {
+    let mut fewest_remaining = u64::MAX;
+    let mut deadline = Instant::now();
     loop {
         let status: StatusResponse = registry.status().await?;
-        let lacking = status
+        let remaining_blocks = status
             .nodes
             .values()
             .filter_map(|node| match node.catching_up {
@@ -369,47 +404,62 @@ async fn await_nodes(registry: &RegistryClient, floor: Height) -> anyhow::Result
                     oldest.0.checked_sub(floor.0)
                 }
                 _ => None,
-            });
-        let lacking = lacking.fold(0, u64::saturating_add);
-        if lacking < least {
-            (least, deadline) = (lacking, Instant::now() + STALL_TIMEOUT);
+            })
+            .fold(0, u64::saturating_add);
+        if remaining_blocks == 0 {
+            return Ok(true);
         }
-        if lacking == 0 || Instant::now() >= deadline {
-            return Ok(lacking == 0);
+
+        if remaining_blocks < fewest_remaining {
+            fewest_remaining = remaining_blocks;
+            deadline = Instant::now() + STALL_TIMEOUT;
+        }
+        if Instant::now() >= deadline {
+            return Ok(false);
         }
         sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Adds the blocks from `floor` on below the oldest one of a chain that no node runs. Damage ends its history there, with a warning.
+/// Backfills a chain that no node runs, from its oldest block down to `floor`.
+///
+/// If `source` lacks a block or has an invalid one, this warns, and the chain's history starts
+/// above that block.
 pub(super) fn load(
     chain: &Chain,
     source: &mut dyn StoredHistory,
     floor: Height,
 ) -> anyhow::Result<()> {
-    let (mut backfill, top) = (Backfill::new(chain.clone())?, chain.oldest_block());
+    let mut backfill = Backfill::new(chain.clone())?;
+    let top = chain.oldest_block();
     let bar = output::long_bar(top.0.saturating_sub(floor.0)).with_finish(CLEAR);
     loop {
+        // Blocks that are in the chain's own block log need not be read from the source.
         while backfill.take_own(floor)? {}
         bar.set_position(top.0 - chain.oldest_block().0);
-        let Some(heights) = backfill.wanted(BATCH.0, floor) else {
+        let Some(heights) = backfill.wanted(MAX_BATCH_BLOCKS, floor) else {
             return Ok(());
         };
-        let (mut blocks, mut bytes) = (Vec::new(), 0);
+
+        // Read from the top down, so that a batch that ends early still adjoins the oldest block.
+        let mut blocks = Vec::new();
+        let mut batch_bytes = 0;
         for height in heights.rev().map(Height) {
             let Some(mut block) = source.read(height) else {
                 break;
             };
             block.receipts.take_if(|receipts| receipts.is_empty());
-            bytes += size_of_block(&block);
+            batch_bytes += size_of_block(&block);
             blocks.push(block);
-            if bytes >= BATCH.1 {
+            if batch_bytes >= MAX_BATCH_BYTES {
                 break;
             }
         }
         blocks.reverse();
+
         match backfill.add(&blocks) {
             Ok(()) if !blocks.is_empty() => {}
+            // The source lacks the next block, or a block has failed verification.
             Ok(()) | Err(StorageError::Repair { .. }) => {
                 let oldest = chain.oldest_block();
                 output::note(&format!(

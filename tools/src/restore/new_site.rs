@@ -1,6 +1,8 @@
-//! Stages new validators and their registry, which continue a lost chain from its last surviving block (decision 20).
+//! Stages new validators and their registry, which continue a lost chain from its last surviving
+//! block (decision 20).
 //!
-//! Once the restart record is signed, a repeated command resumes with the same keys, so approvals of the record stay valid.
+//! Once the restart record is signed, a repeated command resumes with the same validator keys, so
+//! approvals of the record stay valid.
 
 use std::path::{Path, PathBuf};
 
@@ -29,13 +31,14 @@ use crate::{
     },
 };
 
-/// The key that signs the restart.
+/// The authority key that signs the restart record, with its appointment if it has one.
 pub(super) struct Signer {
     pub(super) key: AuthorityKey,
     pub(super) appointment: Option<Appointment>,
 }
 
-/// A staged restart that lacks only approvals. Both files stay until it is finished or discarded.
+/// A staged restart that lacks only the approvals of offline keys. The files `record` and `genesis`
+/// stay until the restart is finished or discarded.
 #[derive(Clone, Debug, Serialize, thiserror::Error)]
 #[error(
     "the restart needs the approval of {needed} offline keys, and has {have}. Each holder runs:\n  axolotl authority \
@@ -46,13 +49,15 @@ pub(super) struct Signer {
 pub(super) struct UnapprovedRestart {
     record: PathBuf,
     genesis: PathBuf,
+    /// Number of approvals that the record needs.
     #[serde(skip)]
     needed: usize,
+    /// Number of approvals that the record has.
     #[serde(skip)]
     have: usize,
 }
 
-/// A restart that the operator has accepted.
+/// The site to be staged for a restart that the operator has accepted.
 pub(super) struct NewSite<'a> {
     pub(super) startup: &'a Startup,
     pub(super) staging: &'a Staging,
@@ -61,30 +66,36 @@ pub(super) struct NewSite<'a> {
     pub(super) genesis_head: &'a GenesisHead,
     /// Directory with the verified chain. It is not read once the record is signed.
     pub(super) chain: &'a Path,
-    /// Hash of its last block.
+    /// Hash of the chain's last block, above which the restart record takes effect.
     pub(super) base: Hash,
-    /// Number of validators: the one that was asked for, if any, and the one that counts otherwise.
+    /// Number of validators, if a particular number was requested.
     pub(super) nodes: Option<usize>,
+    /// Number of validators if none was requested.
     pub(super) default_nodes: usize,
+    /// Number of the new epoch, if the plan fixes it.
     pub(super) epoch: Option<u64>,
     pub(super) signer: &'a Signer,
 }
 
 impl NewSite<'_> {
-    /// Stages the site, and returns its restart record once that has its approvals. `ensure_alone` fails if the old chain runs.
+    /// Stages the site, and returns its restart record. Fails with [`UnapprovedRestart`] while the
+    /// record lacks approvals. The future `ensure_alone` must fail if the old chain still runs.
     pub(super) async fn build(
         &self,
         ensure_alone: impl Future<Output = anyhow::Result<()>>,
     ) -> anyhow::Result<SignedRecord> {
         if !self.staging.record().exists() {
-            // Nothing is signed yet. The next run removes whatever stays.
+            // Nothing is signed yet, so a failed attempt can be discarded. If the removal fails
+            // too, the next run removes the leftovers.
             self.stage()
                 .await
                 .inspect_err(|_| drop(self.staging.remove()))?;
         }
+
         let signed = read_json(&self.staging.record())?;
         self.check_record(&signed)?;
-        // Copying a large state may have taken hours.
+
+        // Look for the old chain again, because copying a large state may have taken hours.
         ensure_alone.await?;
         self.activate(&signed)?;
         Ok(signed)
@@ -92,9 +103,12 @@ impl NewSite<'_> {
 
     /// Gives each new validator a copy of the chain, and signs the record that names them.
     async fn stage(&self) -> anyhow::Result<()> {
-        let (staging, password) = (self.staging, node_password(self.startup));
+        let staging = self.staging;
+        let password = node_password(self.startup);
         staging.remove()?;
-        let (mut validators, count) = (Vec::new(), self.nodes.unwrap_or(self.default_nodes));
+
+        let count = self.nodes.unwrap_or(self.default_nodes);
+        let mut validators = Vec::new();
         for node_id in (1..).map(NodeId::numbered).take(count) {
             self.startup.note(&format!("Copying it to {node_id} …"));
             let data = staging.node(&node_id);
@@ -102,19 +116,26 @@ impl NewSite<'_> {
             sync_dir(&staging.path().join("nodes"))?;
             let directory = password.open(&data)?;
             directory.take_genesis(self.genesis, self.genesis_head)?;
-            match validators.len() + 1 == count {
-                true => move_entries(self.chain, &data)?,
-                false => copy_tree(self.chain, &data)?,
+
+            // The last validator takes the original, which saves one copy.
+            let is_last = validators.len() + 1 == count;
+            if is_last {
+                move_entries(self.chain, &data)?;
+            } else {
+                copy_tree(self.chain, &data)?;
             }
             directory.mark_stopped()?;
+
             validators.push(Member {
                 node_id,
                 public_key: directory.key().public(),
                 volume_id: directory.volume_id(),
             });
-            // Lets Ctrl-C take effect.
+
+            // Copying blocks this task, so yield to let Ctrl-C take effect.
             tokio::task::yield_now().await;
         }
+
         let chain = restart::read_chain(&staging.node(&NodeId::numbered(1)), &password)?;
         let restart = Restart {
             endorsements: Vec::new(),
@@ -126,24 +147,30 @@ impl NewSite<'_> {
         Ok(write_atomic(&staging.record(), &text)?)
     }
 
-    /// Checks that the staged record is the one asked for, and has its approvals.
+    /// Checks that the staged record matches this command's arguments, and has its approvals.
     fn check_record(&self, signed: &SignedRecord) -> anyhow::Result<()> {
-        let (record, spec, staging) = (&signed.record, self.spec, self.staging);
+        let record = &signed.record;
+        let spec = self.spec;
+        let staging = self.staging;
+
+        let has_same_base = record
+            .handover
+            .as_ref()
+            .is_some_and(|handover| handover.base == self.base);
+        let has_same_size = self.nodes.is_none_or(|nodes| nodes == record.members.len());
+        let has_same_epoch = self.epoch.is_none_or(|epoch| epoch == record.number.0);
         ensure!(
-            record
-                .handover
-                .as_ref()
-                .is_some_and(|handover| handover.base == self.base)
-                && self.nodes.is_none_or(|nodes| nodes == record.members.len())
-                && self.epoch.is_none_or(|epoch| epoch == record.number.0),
+            has_same_base && has_same_size && has_same_epoch,
             "there is an unfinished restart from another block, or with another --nodes or epoch. Repeat that command, or discard it with `{}`",
             staging.discard()
         );
+
         match (
             check_restart(&spec.chain, &spec.authorities, signed),
             &spec.authorities.offline_keys,
         ) {
             (Err(RestartFault::NotApproved), Some(offline)) => {
+                // The holders of the offline keys need the genesis after this command has ended.
                 let genesis = staging.path().join(GENESIS);
                 copy_text(self.genesis, &genesis)?;
                 bail!(UnapprovedRestart {
@@ -157,9 +184,10 @@ impl NewSite<'_> {
         }
     }
 
-    /// Creates the registry's store, and puts the record into force on the validators. It can be repeated.
+    /// Creates the registry's store, and puts the record into force on the validators. Repeating
+    /// the call is harmless.
     fn activate(&self, signed: &SignedRecord) -> anyhow::Result<()> {
-        self.adopt().context("creating the registry")?;
+        self.create_registry().context("creating the registry")?;
         for validator in &signed.record.members {
             restart::activate(
                 &self.staging.node(&validator.node_id),
@@ -170,40 +198,59 @@ impl NewSite<'_> {
         Ok(())
     }
 
-    fn adopt(&self) -> anyhow::Result<()> {
-        let (data, record, signer) = (self.staging.registry(), self.staging.record(), self.signer);
-        create_private_dir(&data)?;
-        let [key, appointment] =
-            ["authority_key", "appointment.json"].map(|name| self.staging.path().join(name));
-        if let Some(appointed) = &signer.appointment {
-            write_atomic(&appointment, &serde_json::to_vec(appointed)?)?;
+    /// Creates the registry's store from the genesis, the authority key and the restart record.
+    fn create_registry(&self) -> anyhow::Result<()> {
+        let signer = self.signer;
+        let data_dir = self.staging.registry();
+        let record_file = self.staging.record();
+        create_private_dir(&data_dir)?;
+
+        let appointment_file = self.staging.path().join("appointment.json");
+        if let Some(appointment) = &signer.appointment {
+            write_atomic(&appointment_file, &serde_json::to_vec(appointment)?)?;
         }
         let credentials = Credentials {
-            appointment: signer.appointment.as_ref().map(|_| appointment.as_path()),
+            appointment: signer
+                .appointment
+                .as_ref()
+                .map(|_| appointment_file.as_path()),
             records: None,
-            restart: Some(&record),
+            restart: Some(&record_file),
         };
-        let outside = self
+
+        // A registry that signs through an external program gets only the public key, even if this
+        // command was given the private key.
+        let external_key = self
             .startup
             .plan
             .text(Role::Registry, "AUTHORITY_PUBLIC_KEY");
-        let document = match (&signer.key, outside) {
+        let document = match (&signer.key, external_key) {
             (AuthorityKey::Outside(command), _) => {
-                adopt_outside(&data, self.genesis, command.public(), credentials)?
+                adopt_outside(&data_dir, self.genesis, command.public(), credentials)?
             }
-            (_, Some(key)) => adopt_outside(&data, self.genesis, key.trim().parse()?, credentials)?,
+            (_, Some(key)) => {
+                adopt_outside(&data_dir, self.genesis, key.trim().parse()?, credentials)?
+            }
             (AuthorityKey::Here(pair), None) => {
-                let (password, place) = (
-                    key_password(self.startup)?,
-                    key_path(self.startup, self.staging)?,
-                );
+                let password = key_password(self.startup)?;
                 let password = password.as_deref().map(String::as_str);
-                write_atomic(&key, key_file::write(pair, password).as_bytes())?;
-                let adopted = adopt(&data, &place, self.genesis, &key, credentials, password);
-                remove_if_there(&key)?;
+                let key_destination = key_path(self.startup, self.staging)?;
+
+                // `adopt` reads the key from a file, which is removed even if `adopt` fails.
+                let temporary_key = self.staging.path().join("authority_key");
+                write_atomic(&temporary_key, key_file::write(pair, password).as_bytes())?;
+                let adopted = adopt(
+                    &data_dir,
+                    &key_destination,
+                    self.genesis,
+                    &temporary_key,
+                    credentials,
+                    password,
+                );
+                remove_if_there(&temporary_key)?;
                 adopted?
             }
         };
-        adopt_restart(&data, &document, &record)
+        adopt_restart(&data_dir, &document, &record_file)
     }
 }

@@ -1,7 +1,14 @@
-//! The steps of every restore, up to the start of the chain: survey, plan, check, consent, stage and publish.
+//! The steps of every restore, up to the start of the chain.
 //!
-//! Nothing changes before the consent. Staging writes only to its own directory, and publishing keeps what it replaces. A repeated
-//! command resumes either.
+//! 1. *Survey*: find the disks, backups and registry stores that survive.
+//! 2. *Plan*: choose the procedure and the last block.
+//! 3. *Check* all that can be checked without a change.
+//! 4. *Consent*: have the operator confirm what the plan risks.
+//! 5. *Stage*: build the new data in a directory of its own.
+//! 6. *Publish*: move the staged data into the target, and keep the data that it replaces.
+//!
+//! Nothing changes before the consent. If staging or publishing is interrupted, repeating the
+//! command resumes it.
 
 use std::{collections::BTreeSet, path::Path};
 
@@ -36,12 +43,13 @@ use crate::{
     up::{Startup, check, keys::probe_authority_command, staging::Staging},
 };
 
-/// A restore that has its plan.
+/// A restore whose plan is made, with all that the remaining steps need.
 pub(super) struct Restore<'a> {
     pub(super) args: &'a RestoreArgs,
     pub(super) target: &'a Target,
     pub(super) startup: Startup,
     pub(super) site: &'a Site,
+    /// The directory for temporary files.
     pub(super) work: &'a Path,
     pub(super) survey: Survey,
     pub(super) plan: Plan,
@@ -51,9 +59,11 @@ pub(super) struct Restore<'a> {
 /// What is left to do once the data is in place.
 #[derive(Default)]
 pub(super) struct Prepared {
-    /// `None` where an interrupted restart was finished.
+    /// `None` if the command made no plan, because it only finished an interrupted restart.
     pub(super) report: Option<Report>,
+    /// What the registry must be asked for once it runs.
     pub(super) decision: Option<Decision>,
+    /// The older blocks to deliver once the chain runs.
     pub(super) history: Option<Pending>,
 }
 
@@ -66,8 +76,8 @@ impl From<Report> for Prepared {
     }
 }
 
-/// A consent that a plan needs.
-struct Consent {
+/// A confirmation that a plan needs from the operator, by a flag or as the answer to a question.
+struct RequiredConsent {
     flag: &'static str,
     question: &'static str,
     is_given: bool,
@@ -78,34 +88,47 @@ impl Restore<'_> {
         self.plan.procedure == Procedure::Restart
     }
 
-    fn consents(&self) -> Vec<Consent> {
-        let may_lose = self.plan.procedure.may_lose_blocks();
-        let off = (may_lose || !self.survey.has_own_registry()).then_some(Consent {
-            flag: "--old-site-is-off",
-            question: "A registry or validators that are only cut off could fork the chain. Are the lost ones off for good?",
-            is_given: self.args.old_site_is_off,
-        });
-        let loss = may_lose.then_some(Consent {
-            flag: "--accept-data-loss",
-            question: "Permanently give up every later block?",
-            is_given: self.args.accept_data_loss,
-        });
-        off.into_iter()
-            .chain(loss)
-            .filter(|_| !matches!(self.target, Target::Files(_)))
-            .collect()
+    fn required_consents(&self) -> Vec<RequiredConsent> {
+        let may_lose_blocks = self.plan.procedure.may_lose_blocks();
+
+        // Unpacking only writes files, so it can neither fork the chain nor lose blocks.
+        let mut consents = Vec::new();
+        if matches!(self.target, Target::Files(_)) {
+            return consents;
+        }
+
+        if may_lose_blocks || !self.survey.has_own_registry() {
+            consents.push(RequiredConsent {
+                flag: "--old-site-is-off",
+                question: "A registry or validators that are only cut off could fork the chain. Are the lost ones off for good?",
+                is_given: self.args.old_site_is_off,
+            });
+        }
+        if may_lose_blocks {
+            consents.push(RequiredConsent {
+                flag: "--accept-data-loss",
+                question: "Permanently give up every later block?",
+                is_given: self.args.accept_data_loss,
+            });
+        }
+        consents
     }
 
-    /// Returns the consents of the plan, as the target's user gives them.
-    fn needs(&self) -> Vec<&'static str> {
+    /// Returns the flags, or the Helm values, with which the operator consents to the plan.
+    fn consent_flags(&self) -> Vec<&'static str> {
         match self.target {
-            // With --json, the caller asks for them in its own terms.
+            // With --json the caller is a script, which asks for the consents in its own terms.
             Target::Claims(_) if self.args.output.json => Vec::new(),
             Target::Claims(_) => claims::CONSENTS.to_vec(),
-            _ => self.consents().iter().map(|consent| consent.flag).collect(),
+            _ => self
+                .required_consents()
+                .iter()
+                .map(|consent| consent.flag)
+                .collect(),
         }
     }
 
+    /// Fails unless the operator gives every required consent, by a flag or when asked.
     fn obtain_consents(&self) -> anyhow::Result<()> {
         match self.target {
             Target::Claims(_) => return claims::check_consents(self.args),
@@ -117,24 +140,27 @@ impl Restore<'_> {
             }
             _ => {}
         }
-        let mut missing = self.consents();
+
+        let mut missing = self.required_consents();
         missing.retain(|consent| !consent.is_given);
-        let flags: Vec<&str> = missing.iter().map(|consent| consent.flag).collect();
-        missing
-            .iter()
-            .try_for_each(|consent| ask(consent.question, &flags.join(" ")))
+        let missing_flags: Vec<&str> = missing.iter().map(|consent| consent.flag).collect();
+        for consent in &missing {
+            ask(consent.question, &missing_flags.join(" "))?;
+        }
+        Ok(())
     }
 
-    /// Whether the registry comes from the backup. One that waits for its takeover comes again with a new appointment.
+    /// Returns whether the registry is restored from the backup. A restored registry that still
+    /// waits for its takeover is restored again if the operator brings a new appointment.
     fn restores_registry(&self) -> bool {
         !self.is_restart()
             && !self.survey.has_own_registry()
             && (self.survey.registry.is_none() || self.args.appointment.is_some())
     }
 
-    /// Returns the JSON-RPC addresses that the stores have of nodes outside this site.
+    /// Returns the JSON-RPC addresses of nodes outside this site, from the registry's stores.
     pub(super) fn known_addresses(&self) -> Vec<String> {
-        let is_own = |key| {
+        let is_key_of_site = |key| {
             self.survey
                 .disks
                 .iter()
@@ -146,15 +172,21 @@ impl Restore<'_> {
             .stores
             .iter()
             .flat_map(|stored| stored.nodes.values());
-        let (own, others): (Vec<_>, Vec<_>) = nodes.partition(|node| is_own(node.public_key));
-        let urls = others.iter().map(|node| node.rpc_url.clone());
-        let known: BTreeSet<String> = urls
-            .filter(|url| !url.is_empty() && own.iter().all(|node| node.rpc_url != *url))
+        let (site_nodes, outside_nodes): (Vec<_>, Vec<_>) =
+            nodes.partition(|node| is_key_of_site(node.public_key));
+
+        // A node of the site may have taken over another node's address. An answer from that
+        // address does not show that the other node still runs.
+        let addresses: BTreeSet<String> = outside_nodes
+            .iter()
+            .map(|node| node.rpc_url.clone())
+            .filter(|url| !url.is_empty() && site_nodes.iter().all(|node| node.rpc_url != *url))
             .collect();
-        known.into_iter().collect()
+        addresses.into_iter().collect()
     }
 
-    /// Fails while a node of the chain runs outside this site.
+    /// Fails if there is a sign that the chain still runs outside this site: a node answers, or an
+    /// archive grows.
     pub(super) async fn ensure_alone(&self) -> anyhow::Result<()> {
         old_site::ensure_only(
             self.plan.end.genesis,
@@ -166,6 +198,7 @@ impl Restore<'_> {
         self.ensure_archive_is_still().await
     }
 
+    /// Fails if an archive of the chain is still being written.
     pub(super) async fn ensure_archive_is_still(&self) -> anyhow::Result<()> {
         for backup in self.survey.backups() {
             backup.ensure_still().await?;
@@ -173,12 +206,14 @@ impl Restore<'_> {
         Ok(())
     }
 
-    /// Checks all that can be checked without a change.
+    /// Checks all that can be checked without changing the site.
     async fn check(&self, settings: &Settings) -> anyhow::Result<()> {
-        match self.target {
-            Target::Claims(_) => return self.check_claims(settings).await,
-            _ if self.target.is_started() => self.check_start(settings)?,
-            _ => {}
+        if matches!(self.target, Target::Claims(_)) {
+            return self.check_claims(settings).await;
+        }
+
+        if self.target.is_started() {
+            self.check_start(settings)?;
         }
         if self.restores_registry() {
             revive::check_registry(self).await?;
@@ -190,34 +225,43 @@ impl Restore<'_> {
         }
     }
 
-    /// Checks the settings as `up` will.
+    /// Checks the settings as `up` will, so that a fault shows before any data is replaced.
     fn check_start(&self, settings: &Settings) -> anyhow::Result<()> {
-        let (most, plan) = (self.site.max_validators(), &self.startup.plan);
-        let validators = self.plan.end.validators.len().min(most);
-        let nodes = self.args.nodes.or(validators.try_into().ok());
+        let max_validators = self.site.max_validators();
+        let default_nodes = self.plan.end.validators.len().min(max_validators);
+        let nodes = self.args.nodes.or(default_nodes.try_into().ok());
         ensure!(
-            nodes.is_none_or(|nodes| usize::from(nodes) <= most),
+            nodes.is_none_or(|nodes| usize::from(nodes) <= max_validators),
             Usage(format!(
-                "--nodes: at most {most} here; `axolotl scale` adds more"
+                "--nodes: at most {max_validators} here; `axolotl scale` adds more"
             ))
         );
-        let fatal = plan.findings.iter().filter(|finding| finding.is_fatal);
+
+        let settings_plan = &self.startup.plan;
+        let fatal_findings = settings_plan
+            .findings
+            .iter()
+            .filter(|finding| finding.is_fatal);
         report(
-            &Vec::from_iter(fatal.cloned()),
-            check::faults(settings, &self.args.site, plan, nodes)?,
+            &Vec::from_iter(fatal_findings.cloned()),
+            check::faults(settings, &self.args.site, settings_plan, nodes)?,
         )
     }
 
+    /// Checks a restore into volume claims, which is always a restart.
     async fn check_claims(&self, settings: &Settings) -> anyhow::Result<()> {
         report(&settings.sources.unknown_keys(), Vec::new())?;
         if let Some(backup) = &self.survey.backup {
             let saved = backup.settings().cloned().unwrap_or_default();
             claims::check_settings(&saved, &settings.sources)?;
         }
+
         if !self.args.dry_run {
             return restart::check(self).await;
         }
-        // The playbooks plan while survivors still serve. Without a backup, the key file and the appointment arrive only later.
+
+        // A dry run checks less. The playbooks make it while the surviving nodes still run, and
+        // without a backup they supply the key file and the appointment only afterwards.
         restart::check_unowned(&self.plan.end)?;
         if self.args.authority_key.is_none()
             && probe_authority_command(&self.startup).await?.is_some()
@@ -228,7 +272,8 @@ impl Restore<'_> {
         Ok(())
     }
 
-    /// Stages what the site lacks. Returns where the blocks are that the new validators start without.
+    /// Stops the site, and stages a restored registry or a restarted chain. Returns the older
+    /// blocks that the validators start without, and their sources.
     async fn stage(&self, staging: &Staging) -> anyhow::Result<history::Deferred> {
         match (self.target, &self.args.approvals) {
             (Target::Claims(_), Some(file)) => claims::take_approvals(file, staging)?,
@@ -238,16 +283,18 @@ impl Restore<'_> {
         if self.target.is_started() {
             self.site.check_ports(&self.startup)?;
         }
+
         if !self.is_restart() {
             revive::stage_registry(self, staging)?;
             return Ok(history::Deferred::of_survivors(self));
         }
+
         let staged = restart::stage(self, staging).await;
-        match (&staged, self.target) {
-            (Err(error), Target::Claims(_)) if !self.args.output.json => {
-                claims::explain(error, staging)?;
-            }
-            _ => {}
+        if let Err(error) = &staged
+            && matches!(self.target, Target::Claims(_))
+            && !self.args.output.json
+        {
+            claims::explain(error, staging)?;
         }
         staged
     }
@@ -263,7 +310,11 @@ impl Restore<'_> {
             deferred.leave_to_registry(&staging.registry())?;
             return claims.fill(staging);
         }
+
+        // From here on, a repeated command finishes the move instead of staging again.
         staging.mark_ready()?;
+
+        // A restart moves the home's old nodes to `superseded/`, so their blocks are read there.
         if let Some(home) = self.site.home().filter(|_| self.is_restart()) {
             deferred.follow_move(&home.join("nodes"), || {
                 Ok(staging.superseded()?.join("nodes"))
@@ -274,14 +325,24 @@ impl Restore<'_> {
     }
 }
 
-/// Returns the saved settings, those that count most first. A surviving registry's are newer than a backup's, but their files may
-/// be lost.
-fn saved_settings(own: Option<SavedSettings>, backup: Option<&Backup>) -> Vec<SavedSettings> {
-    let backup = backup.filter(|_| !own.as_ref().is_some_and(SavedSettings::has_all_files));
-    let mut saved = backup.and_then(Backup::settings).cloned();
-    // A new timeline there would hide later blocks, or the chain that a rehearsal copied.
+/// Returns the saved settings in the order in which they are applied: the backup's, and then those
+/// of the site's registry. The registry's are newer, but the files that they name may be lost. If
+/// none is lost, the backup's settings are left out.
+fn saved_settings(
+    registry_settings: Option<SavedSettings>,
+    backup: Option<&Backup>,
+) -> Vec<SavedSettings> {
+    let backup = backup.filter(|_| {
+        !registry_settings
+            .as_ref()
+            .is_some_and(SavedSettings::has_all_files)
+    });
+    let mut backup_settings = backup.and_then(Backup::settings).cloned();
+
+    // A chain that is restored from a single backup must not write to its former archive. Its new
+    // timeline would hide the archive's later blocks, or in a restore drill the real chain.
     if backup.is_some_and(|backup| !backup.is_archive())
-        && let Some(url) = saved
+        && let Some(url) = backup_settings
             .as_mut()
             .and_then(|saved| saved.remove(Role::Registry, "BACKUP_URL"))
     {
@@ -290,10 +351,15 @@ fn saved_settings(own: Option<SavedSettings>, backup: Option<&Backup>) -> Vec<Sa
             url.value
         ));
     }
-    saved.into_iter().chain(own).collect()
+
+    backup_settings
+        .into_iter()
+        .chain(registry_settings)
+        .collect()
 }
 
-/// Plans a restore and, unless it is a dry run, puts the data in place. Holds the site's lock meanwhile.
+/// Plans a restore and, unless it is a dry run, puts the data in place. Holds the site's lock
+/// until it returns.
 pub(super) async fn run(
     args: &RestoreArgs,
     target: &Target,
@@ -303,6 +369,9 @@ pub(super) async fn run(
     let startup = target.startup(args, settings, environment)?;
     let staging = Staging::of(&args.site)?;
     let site = target.open(args, &startup, &staging, &settings.sources)?;
+
+    // If an earlier run was interrupted while publishing, the site is half replaced. Finish that
+    // first, because a survey would see a mix of old and new data.
     if staging.is_ready() {
         ensure!(
             !target.leaves_site_alone(args),
@@ -311,7 +380,9 @@ pub(super) async fn run(
         output::note("Finishing an interrupted restore …");
         let was_restart = staging.restart()?.is_some();
         site.publish(&staging, &startup, &settings.sources)?;
-        // Other targets go on, and find that their restart is made and only lacks its history.
+
+        // With any other target the command continues: its plan then recognises the finished
+        // restart, and only delivers the history.
         if was_restart && matches!(target, Target::EmptyHome(_)) {
             output::note(
                 "If `axolotl status` then reports missing history, run `axolotl restore` with this backup.",
@@ -320,50 +391,62 @@ pub(super) async fn run(
         }
     }
 
-    // Survey.
-    let work = target.work(args)?;
-    let registry = site.registry(work.path())?;
-    let own = registry
+    // Find the site's registry and the backup, and the settings that each of them has saved.
+    let work_dir = target.work(args)?;
+    let registry_dir = site.registry(work_dir.path())?;
+    let registry_settings = registry_dir
         .as_deref()
         .and_then(SettingsOrigin::left_in)
         .map(|origin| origin.read())
         .transpose()?;
-    let backup = Backup::find(args, &startup, own.as_ref(), &settings.sources, work.path())?;
-    let saved = match target.takes_saved_settings() {
-        true => saved_settings(own, backup.as_ref()),
-        false => Vec::new(),
+    let backup = Backup::find(
+        args,
+        &startup,
+        registry_settings.as_ref(),
+        &settings.sources,
+        work_dir.path(),
+    )?;
+    let settings_to_restore = if target.takes_saved_settings() {
+        saved_settings(registry_settings, backup.as_ref())
+    } else {
+        Vec::new()
     };
-    let archive = backup
+
+    let archive_url = backup
         .as_ref()
         .filter(|backup| backup.is_archive())
         .map(|backup| backup.url.to_string());
-    let is_running = site::operator(&startup, &settings.sources).is_some();
-    let has_settings = !matches!(target, Target::Site)
+    let is_registry_running = site::operator(&startup, &settings.sources).is_some();
+    let are_settings_known = !matches!(target, Target::Site)
         || settings.sources.config.is_some()
-        || saved.iter().any(SavedSettings::is_complete)
+        || settings_to_restore.iter().any(SavedSettings::is_complete)
         || args.site.was_open(&settings.sources);
-    let restored = |directory: &Path| {
+
+    // Merges the saved settings with the caller's, and writes their files to `directory`.
+    let restore_settings_into = |directory: &Path| {
         let mut merged = settings.clone();
-        for saved in &saved {
+        for saved in &settings_to_restore {
             settings::apply(
                 saved,
                 &args.site,
                 directory,
-                archive.as_deref(),
+                archive_url.as_deref(),
                 &mut merged.sources,
             )?;
         }
         anyhow::Ok((target.startup(args, &merged, environment)?, merged))
     };
-    // The disks may need a password from the saved settings, which reach the site only after the consent.
-    let (startup, trial) = restored(work.path())?;
+
+    // Survey. Reading the disks may take a password from the saved settings. The site must not
+    // change before the consent, so for now those settings go to the temporary directory.
+    let (startup, provisional_settings) = restore_settings_into(work_dir.path())?;
     let mut survey = Survey::take(
         &site,
-        registry,
+        registry_dir,
         backup,
         (args, &startup),
-        &trial.sources,
-        work.path(),
+        &provisional_settings.sources,
+        work_dir.path(),
     )
     .await?;
 
@@ -375,21 +458,24 @@ pub(super) async fn run(
         target,
         startup,
         site: &site,
-        work: work.path(),
+        work: work_dir.path(),
         survey,
         plan,
         history,
     };
+
+    // Show the plan, except in `up --from-snapshot`, whose output describes the running chain.
     let mut report = Report::new(
         &restore.survey,
         &restore.plan,
         &restore.history,
-        restore.needs(),
+        restore.consent_flags(),
     );
-    // The standard output of `up` describes the running chain.
     if !matches!(target, Target::EmptyHome(_)) {
         report.show(args.output.json)?;
     }
+
+    // Unpacking leaves the site unchanged, so it needs none of the remaining steps.
     if let Target::Files(directory) = target {
         if !args.dry_run {
             restart::unpack(&restore, directory)?;
@@ -397,27 +483,30 @@ pub(super) async fn run(
         return Ok(report.into());
     }
 
-    // Check, and consent.
+    // Check. A registry that runs and is not replaced keeps its settings, so none are needed then.
     let needs_staging = restore.is_restart() || restore.restores_registry();
-    // A registry that keeps running has its settings.
-    let needs_settings = needs_staging || !is_running;
-    ensure!(has_settings || !needs_settings,
+    let needs_settings = needs_staging || !is_registry_running;
+    ensure!(
+        are_settings_known || !needs_settings,
         Usage("the chain's settings are not all known, so it could come back without its tokens and TLS; name them with --config FILE, or pass \
                --config /dev/null if it had none".to_owned())
     );
-    restore.check(&trial).await?;
+    restore.check(&provisional_settings).await?;
     let decision = Decision::of(&restore)?;
     if args.dry_run {
         return Ok(report.into());
     }
+
     restore.obtain_consents()?;
 
-    // Stage, and publish.
+    // Install the settings before the data. Otherwise, after an interruption, `up` could start the
+    // restored chain without its tokens.
     if needs_settings && target.takes_saved_settings() {
-        (restore.startup, *settings) = restored(&args.site.directory()?)?;
-        // Before the data, so that no later `up` starts without the tokens.
+        (restore.startup, *settings) = restore_settings_into(&args.site.directory()?)?;
         args.site.remember(&settings.sources)?;
     }
+
+    // Stage and publish.
     let mut deferred = history::Deferred::of_survivors(&restore);
     if needs_staging {
         deferred = restore
@@ -426,10 +515,12 @@ pub(super) async fn run(
             .map_err(|error| report.fail(error, args.output.json))?;
         restore.publish(&staging, &mut deferred, settings)?;
     }
+
+    // Only a command that starts the chain stays to deliver its history.
     let history = target.is_started().then(|| deferred.open(&restore));
     Ok(Prepared {
         report: Some(report),
         decision,
-        history: history.map(|history| history.keeping(work)),
+        history: history.map(|history| history.keeping(work_dir)),
     })
 }

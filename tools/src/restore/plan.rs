@@ -1,4 +1,11 @@
-//! Chooses the way back that loses least (decision 58). Pure.
+//! Chooses the restore procedure that loses the fewest blocks (decision 58). This module is pure.
+//!
+//! A *copy* of the chain is a node's disk or a backup, and its [`Position`] describes its last
+//! block. The *best* copy is the one with the highest [`rank`]. A *survivor* is a validator that
+//! the site can start, and that can safely vote on the block after the best copy's last one.
+//!
+//! The main danger is an *old copy*: a disk that was rolled back, for example to a VM snapshot. It
+//! has forgotten votes that its key has signed, so its validator could double-sign.
 
 use std::collections::BTreeSet;
 
@@ -10,17 +17,17 @@ use serde::Serialize;
 
 use crate::snapshot::disk::DiskState;
 
-/// The ways back, the most preferred first.
+/// The procedures that bring a chain back, the most preferred first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Procedure {
-    /// The registry and a quorum survive.
+    /// The registry and a quorum of validators survive, and only have to be started.
     Start,
-    /// A quorum survives, and follows a restored registry.
+    /// A quorum survives, and a registry that is restored from the backup takes it over.
     TakeOver,
-    /// The registry survives, with enough validators to know every final block.
+    /// The registry survives, with enough validators for a recovery that loses no final block.
     Recovery,
-    /// Some validator survives, and nothing has a later block.
+    /// Too few validators survive for the procedures above, but no other copy has a later block.
     ForcedRecovery,
     /// New validators continue from the highest block.
     Restart,
@@ -32,14 +39,14 @@ impl Procedure {
     }
 }
 
-/// A surviving node of any role.
+/// The data directory of a surviving node of any role.
 #[derive(Clone, Debug)]
 pub(super) struct Disk {
-    /// Its label in the site, or the path that `--disk` named.
+    /// The node's label in the site, or the path that `--disk` named.
     pub(super) name: String,
-    /// Whether the site can start it.
+    /// Whether the disk belongs to the site, which can then start its node.
     pub(super) is_in_site: bool,
-    /// Why it does not count as a survivor, although its node would start: see [`cross_check`].
+    /// Why the node is no survivor although it would start. Set by [`cross_check`].
     pub(super) flaw: Option<Flaw>,
     pub(super) state: DiskState,
 }
@@ -49,85 +56,97 @@ impl Disk {
         &self.state.holdings.position
     }
 
-    /// Whether it can vote in the epoch of a position.
-    pub(super) fn has_seat_at(&self, end: &Position) -> bool {
+    /// Returns whether the node can vote in the epoch of `position`: its key holds a seat on this
+    /// volume, and the node itself knows no reason not to vote.
+    pub(super) fn has_seat_at(&self, position: &Position) -> bool {
         let VolumeIdentity {
             public_key,
             volume_id,
             ..
         } = self.state.identity;
         self.state.has_votes
-            && end
+            && position
                 .validators
                 .iter()
-                .any(|member| (member.public_key, member.volume_id) == (public_key, volume_id))
+                .any(|member| member.public_key == public_key && member.volume_id == volume_id)
+    }
+
+    /// Returns whether the site can start the node as a validator in the epoch of `position`.
+    pub(super) fn is_site_validator_at(&self, position: &Position) -> bool {
+        self.is_in_site && self.has_seat_at(position)
     }
 }
 
-/// What the other copies show about a disk.
+/// A defect of a disk that shows only in comparison with the other copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Flaw {
-    /// It lacks a vote that its key signed.
+    /// The disk was rolled back: its consensus log lacks a vote that its key has signed.
     OldCopy,
-    /// It waits for a block or an answer that nobody can give.
+    /// The node would wait forever before voting: for a lost block that no copy has, or for an
+    /// answer from a validator that is gone.
     Damaged,
 }
 
-/// Lets the disks and the registry's certificate witness against each disk. `end` is the best of all copies.
+/// Sets the flaw of each disk, by comparing its consensus log with the votes in all logs and in
+/// the registry's commit certificate. `best` is the best of all copies.
 pub(super) fn cross_check(
     disks: &mut [Disk],
-    end: &Position,
-    certified: Option<&CommitCertificate>,
+    best: &Position,
+    certificate: Option<&CommitCertificate>,
 ) {
     let logs = disks.iter().filter_map(|disk| disk.state.log.as_ref());
-    let precommits = certified
+    let certified_precommits = certificate
         .into_iter()
         .flat_map(CommitCertificate::precommits);
-    let votes: Vec<SignedVote> = logs
+    let known_votes: Vec<SignedVote> = logs
         .flat_map(|log| log.seen.clone())
-        .chain(precommits)
+        .chain(certified_precommits)
         .collect();
-    let are_all_here = survivors(disks, end).len() == end.validators.len();
+    let all_validators_survive = survivors(disks, best).len() == best.validators.len();
+
     for disk in disks {
+        // A running node shows no log. It has already checked its log against its peers' evidence.
         let Some(log) = &disk.state.log else { continue };
-        let base = (disk.position().height.next(), disk.position().epoch);
-        let exposes = |vote: &SignedVote| {
-            vote.vote.validator == disk.state.identity.public_key
-                && LogEnd {
-                    complete_from: base,
-                    highest_own_vote: log.own,
-                }
-                .lacks(vote)
+
+        let log_end = LogEnd {
+            complete_from: (disk.position().height.next(), disk.position().epoch),
+            highest_own_vote: log.own,
         };
-        if votes.iter().any(exposes) {
+        let lacks_own_vote = known_votes.iter().any(|signed| {
+            signed.vote.validator == disk.state.identity.public_key && log_end.lacks(signed)
+        });
+        let lost_irreplaceable_block = log.reached > best.height.max(disk.position().height);
+        // A node whose log has lost its tail votes again only after every validator has answered.
+        let awaits_lost_validator = log.is_short && !all_validators_survive;
+
+        if lacks_own_vote {
             disk.flaw = Some(Flaw::OldCopy);
-        } else if log.reached > end.height.max(disk.position().height)
-            || (log.is_short && !are_all_here)
-        {
+        } else if lost_irreplaceable_block || awaits_lost_validator {
             disk.flaw = Some(Flaw::Damaged);
         }
     }
 }
 
-/// Returns a disk that holds blocks above `end`, behind a damaged one that another disk has. A start would join them.
-pub(super) fn repairable<'a>(disks: &'a [Disk], end: &Position) -> Option<&'a Disk> {
-    let can_start = |disk: &&Disk| disk.is_in_site && disk.has_seat_at(end);
-    let served = disks
+/// Returns a validator's disk that holds blocks above `best`, but cannot reach them because an
+/// earlier block is damaged. Another validator of the site has that block, so starting the nodes
+/// would repair the disk.
+pub(super) fn repairable<'a>(disks: &'a [Disk], best: &Position) -> Option<&'a Disk> {
+    let is_site_validator = |disk: &&Disk| disk.is_site_validator_at(best);
+    let highest_head = disks
         .iter()
-        .filter(can_start)
+        .filter(is_site_validator)
         .map(|disk| disk.position().height)
         .max()?;
-    disks.iter().filter(can_start).find(|disk| {
-        disk.position().height < served
-            && disk
-                .state
-                .log
-                .as_ref()
-                .is_some_and(|log| log.reached > end.height)
+
+    disks.iter().filter(is_site_validator).find(|disk| {
+        let log = disk.state.log.as_ref();
+        let had_later_blocks = log.is_some_and(|log| log.reached > best.height);
+        had_later_blocks && disk.position().height < highest_head
     })
 }
 
-/// Orders copies of a chain. A node of an abandoned timeline may have the higher head.
+/// Returns the key that orders copies of a chain: timeline, height, epoch. The timeline comes
+/// first, because a node on an abandoned timeline may have the higher head.
 pub(super) fn rank(position: &Position) -> (Epoch, Height, Epoch) {
     (
         position.timelines.current().epoch,
@@ -136,69 +155,85 @@ pub(super) fn rank(position: &Position) -> (Epoch, Height, Epoch) {
     )
 }
 
-/// Returns the site's validators that can continue the chain that ends at `end`.
+/// Returns the site's validators that can continue the chain that ends at `end`. Several disks
+/// with the same key count once.
 pub(super) fn survivors<'a>(disks: &'a [Disk], end: &Position) -> Vec<&'a Disk> {
-    let mut keys = BTreeSet::new();
-    let is_on_line = |disk: &Disk| {
+    let is_on_same_branch = |disk: &Disk| {
         end.timelines
             .includes_state_of(&disk.position().timelines, disk.position().height)
     };
+
+    let mut counted_keys = BTreeSet::new();
     disks
         .iter()
         .filter(|disk| {
-            disk.is_in_site
-                && disk.flaw.is_none()
-                && disk.has_seat_at(end)
-                && is_on_line(disk)
-                && keys.insert(disk.state.identity.public_key)
+            disk.is_site_validator_at(end) && disk.flaw.is_none() && is_on_same_branch(disk)
         })
+        .filter(|disk| counted_keys.insert(disk.state.identity.public_key))
         .collect()
 }
 
-/// Chooses the procedure. `end` is the best of all copies, and `known` the highest block that is known to have been final on its
-/// timeline. `has_registry` means that the site's own registry survives, not a restored one.
+/// Chooses the procedure.
+///
+/// `best` is the best of all copies, and `final_height` the highest block that is known to have
+/// been final on its timeline. `has_own_registry` means that the site's original registry survives,
+/// as opposed to a restored one.
 pub(super) fn choose(
     disks: &[Disk],
-    end: &Position,
-    known: Height,
-    has_registry: bool,
+    best: &Position,
+    final_height: Height,
+    has_own_registry: bool,
 ) -> Procedure {
-    let survivors = survivors(disks, end);
-    let Some(head) = survivors.iter().map(|disk| disk.position().height).max() else {
+    let survivors = survivors(disks, best);
+    let Some(survivors_head) = survivors.iter().map(|disk| disk.position().height).max() else {
         return Procedure::Restart;
     };
-    // An old copy may not know it. Beside enough other disks that are behind, it would decide its next block again.
-    let is_behind = |disk: &&Disk| {
-        disk.is_in_site && disk.has_seat_at(disk.position()) && disk.position().height < known
+
+    // A node on an old copy may not notice that its disk was rolled back. If it formed a quorum
+    // with other validators that are behind, they would decide a height that is already final.
+    let has_voting_old_copy = disks
+        .iter()
+        .any(|disk| disk.is_in_site && disk.state.has_votes && disk.flaw == Some(Flaw::OldCopy));
+    let is_lagging_validator = |disk: &&Disk| {
+        disk.is_site_validator_at(disk.position()) && disk.position().height < final_height
     };
-    let is_old =
-        |disk: &Disk| disk.is_in_site && disk.state.has_votes && disk.flaw == Some(Flaw::OldCopy);
-    if disks.iter().any(is_old) && disks.iter().filter(is_behind).count() >= end.quorum {
+    if has_voting_old_copy && disks.iter().filter(is_lagging_validator).count() >= best.quorum {
         return Procedure::Restart;
     }
-    // Disks that lack a final block may be old copies, and would sign another at its height. A chain that runs may merely have moved
-    // on during the survey.
-    let is_ahead = |disk: &Disk| {
-        disk.state.is_running
-            && disk.position().timelines == end.timelines
-            && disk.position().height >= known
-    };
-    let running = survivors
+
+    // Survivors that all lack a final block may be undetected old copies, and would sign another
+    // block at its height. The exception is a chain that still runs: it may merely have advanced
+    // between the inspection of the survivors and that of another running node.
+    let running_survivors = survivors
         .iter()
         .filter(|disk| disk.state.is_running)
         .count();
-    let are_current = head >= known || (running >= end.quorum && disks.iter().any(is_ahead));
-    match survivors.len() {
-        count if are_current && count >= end.quorum && has_registry => Procedure::Start,
-        count if are_current && count >= end.quorum => Procedure::TakeOver,
-        count if are_current && count >= end.fewest_survivors && has_registry => {
+    let running_node_has_final_block = disks.iter().any(|disk| {
+        disk.state.is_running
+            && disk.position().timelines == best.timelines
+            && disk.position().height >= final_height
+    });
+    let is_chain_running = running_survivors >= best.quorum && running_node_has_final_block;
+    let survivors_are_current = survivors_head >= final_height || is_chain_running;
+
+    let has_quorum = survivors.len() >= best.quorum;
+    let has_enough_for_recovery = survivors.len() >= best.fewest_survivors;
+    if survivors_are_current {
+        if has_quorum && has_own_registry {
+            Procedure::Start
+        } else if has_quorum {
+            Procedure::TakeOver
+        } else if has_enough_for_recovery && has_own_registry {
             Procedure::Recovery
-        }
-        // It keeps a block that survives only as a lock, which a restart drops.
-        count if are_current || (head >= end.height && count < end.fewest_survivors) => {
+        } else {
             Procedure::ForcedRecovery
         }
-        _ => Procedure::Restart,
+    } else if survivors_head >= best.height && !has_enough_for_recovery {
+        // No readable copy is higher than the survivors, so a restart would keep no more blocks.
+        // A forced recovery also keeps a block that survives only as a lock; a restart drops it.
+        Procedure::ForcedRecovery
+    } else {
+        Procedure::Restart
     }
 }
 

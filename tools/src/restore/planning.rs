@@ -1,5 +1,10 @@
 //! Turns a survey and the operator's flags into a plan: which timeline, which procedure, and for a
 //! restart which block and which epoch.
+//!
+//! A *copy* of the chain is a disk or an archived timeline, represented by the [`Position`] of its
+//! last readable block. The *best* copy is the one with the highest [`rank`]. The *base* of a
+//! restart is the block from which the new validators continue. A timeline is *disowned* if the
+//! operator has given it up with `axolotl backup disown`.
 
 use std::cmp::Reverse;
 
@@ -27,11 +32,11 @@ pub(super) struct Plan {
     pub(super) procedure: Procedure,
     /// The last block that is sure to be kept.
     pub(super) end: Position,
-    /// Of a restart: where the state of that block comes from.
+    /// For a restart: where the state of that block comes from.
     pub(super) state: Option<StateSource>,
-    /// Of a restart: the new epoch.
+    /// For a restart: the new epoch.
     pub(super) epoch: Option<Epoch>,
-    /// Of `--unpack`: why the chain cannot restart from the files, which then only serve an export.
+    /// For `--unpack`: why the chain cannot restart from the files, which are then only an export.
     pub(super) refusal: Option<RestartRefusal>,
     /// The restart that an earlier run of this command has made, and that this run only finishes.
     pub(super) finishes: Option<EarlierRestart>,
@@ -66,7 +71,7 @@ pub(super) enum StateSource {
 
 /// The flags that choose a block or force a restart.
 #[derive(Clone, Copy, Default)]
-struct Request {
+struct RestartFlags {
     timeline: Option<TimelineName>,
     height: Option<Height>,
     /// `--no-start`: the validators are for other machines, so they must be new.
@@ -75,7 +80,7 @@ struct Request {
     only_unpacks: bool,
 }
 
-impl Request {
+impl RestartFlags {
     fn chooses_block(&self) -> bool {
         self.timeline.is_some() || self.height.is_some()
     }
@@ -85,36 +90,43 @@ impl Request {
     }
 }
 
-/// Chooses the procedure, and verifies the part of the backup that it needs.
+/// Makes the plan, and verifies the part of the backup that the plan needs.
 pub(super) fn make(survey: &mut Survey, args: &RestoreArgs) -> anyhow::Result<Plan> {
-    let request = Request {
+    let flags = RestartFlags {
         timeline: args.timeline,
         height: args.height.map(Height),
         needs_new_validators: args.no_start,
         only_unpacks: args.unpack.is_some(),
     };
 
-    // Only --timeline changes the candidates: it may name a disowned timeline.
-    let by_default = Candidates::of(survey, None);
-    let with_named = request
+    // Only --timeline changes the candidates, because it may name a disowned timeline.
+    let default_candidates = CandidateTimelines::of(survey, None);
+    let candidates_with_named = flags
         .timeline
-        .map(|name| Candidates::of(survey, Some(name)));
-    let requested = with_named.as_ref().unwrap_or(&by_default);
+        .map(|name| CandidateTimelines::of(survey, Some(name)));
+    let candidates = candidates_with_named
+        .as_ref()
+        .unwrap_or(&default_candidates);
 
-    if let Some(restart) = repeated_restart(survey, request, requested, by_default.latest())? {
-        // Without its flags, the command continues the timeline that it has started.
-        let mut plan = if request.needs_new_validators {
+    // A repeated command must not restart the chain again. It is planned as if it had no flags,
+    // and so continues the timeline that its first run has started.
+    if let Some(restart) = repeated_restart(survey, flags, candidates, default_candidates.latest())?
+    {
+        let mut plan = if flags.needs_new_validators {
             let newest = newest_in_site(survey).context("the site has no disk")?;
             Plan::new(Procedure::Start, newest.clone())
         } else {
-            choose(survey, Request::default(), &by_default)?
+            plan_new_restore(survey, RestartFlags::default(), &default_candidates)?
         };
         plan.finishes = Some(restart);
         return Ok(plan);
     }
 
-    let mut plan = choose(survey, request, requested)?;
-    if let Some(epoch) = args.epoch.filter(|_| plan.epoch.is_some()) {
+    // Only the plan of a restart has a new epoch, which the operator may override.
+    let mut plan = plan_new_restore(survey, flags, candidates)?;
+    if let Some(epoch) = args.epoch
+        && plan.epoch.is_some()
+    {
         plan.epoch = Some(Epoch(epoch));
     }
     Ok(plan)
@@ -126,68 +138,81 @@ fn newest_in_site(survey: &Survey) -> Option<&Position> {
     in_site.map(Disk::position).max_by_key(|copy| rank(copy))
 }
 
-/// Returns the block from which a request asks to restart.
+/// Returns the block from which the flags ask to restart. `site_copy` is the site's newest disk.
 fn requested_base(
     survey: &Survey,
-    request: Request,
-    candidates: &Candidates,
-    in_site: Option<&Position>,
+    flags: RestartFlags,
+    candidates: &CandidateTimelines,
+    site_copy: Option<&Position>,
 ) -> anyhow::Result<RequestedBase> {
-    let chosen = candidates.choose(request.timeline, survey);
-    let (line, last_block) = match (chosen, in_site) {
-        (Ok(chosen), _) => (chosen.best.timelines, chosen.last_block),
-        // Every copy of the named timeline may have been deleted since the first command.
-        (Err(error), Some(site)) => {
-            let restart = EarlierRestart::of_copy(site, &survey.stores);
-            let parent = restart.map(|restart| restart.parent_on(&site.timelines));
-            let is_parent = |name: TimelineName| parent.is_some_and(|parent| name.matches(parent));
-            if request.height.is_none() && !request.timeline.is_some_and(is_parent) {
-                return Err(error);
-            }
-            (site.timelines.clone(), Height(0))
+    let error = match candidates.choose(flags.timeline, survey) {
+        Ok(chosen) => {
+            return Ok(RequestedBase {
+                line: chosen.best.timelines,
+                height: flags.height,
+                last_block: chosen.last_block,
+            });
         }
-        (Err(error), None) => return Err(error),
+        Err(error) => error,
     };
 
+    // The command may be a repetition, and every copy of the named timeline may have been deleted
+    // since its first run. The site's own timelines still identify the base, if the flags give its
+    // height or name the timeline from which the site was restarted.
+    let Some(site_copy) = site_copy else {
+        return Err(error);
+    };
+    let restart = EarlierRestart::of_copy(site_copy, &survey.stores);
+    let parent = restart.map(|restart| restart.parent_on(&site_copy.timelines));
+    let is_parent = |name: TimelineName| parent.is_some_and(|parent| name.matches(parent));
+    if flags.height.is_none() && !flags.timeline.is_some_and(is_parent) {
+        return Err(error);
+    }
+
     Ok(RequestedBase {
-        line,
-        height: request.height,
-        last_block,
+        line: site_copy.timelines.clone(),
+        height: flags.height,
+        last_block: Height(0),
     })
 }
 
-/// Returns the restart that this request has already made, if the site's validators continue it.
-/// `latest` is the best copy of the latest timeline that is not disowned.
+/// Returns the restart that a command with these flags has already made, if the site's validators
+/// continue it. `latest` is the best copy of the latest timeline that is not disowned.
 ///
 /// Fails if that restart has continued elsewhere: the command can neither finish it, nor discard
 /// its blocks without the operator's consent.
 fn repeated_restart(
     survey: &Survey,
-    request: Request,
-    candidates: &Candidates,
+    flags: RestartFlags,
+    candidates: &CandidateTimelines,
     latest: Option<&Position>,
 ) -> anyhow::Result<Option<EarlierRestart>> {
-    if !request.forces_restart() || request.only_unpacks {
+    if !flags.forces_restart() || flags.only_unpacks {
         return Ok(None);
     }
-    let in_site = newest_in_site(survey);
-    let base = requested_base(survey, request, candidates, in_site)?;
+
+    let site_copy = newest_in_site(survey);
+    let base = requested_base(survey, flags, candidates, site_copy)?;
     let restart_from_base = |copy: &Position| {
         EarlierRestart::of_copy(copy, &survey.stores)
             .filter(|restart| base.is_base_of(*restart, copy))
-            .filter(|restart| !restart.is_abandoned_by(request.timeline))
+            .filter(|restart| !restart.is_abandoned_by(flags.timeline))
     };
 
     let Some(latest) = latest else {
         return Ok(None);
     };
-    let site_is_on_latest = in_site.is_some_and(|copy| copy.timelines == latest.timelines);
+    let site_is_on_latest = site_copy.is_some_and(|copy| copy.timelines == latest.timelines);
     if site_is_on_latest {
         return Ok(restart_from_base(latest));
     }
 
-    for copy in [latest].into_iter().chain(in_site) {
-        if let Some(restart) = restart_from_base(copy).filter(|one| copy.height > one.base) {
+    // The site is not on the latest timeline, so this command would restart the chain. Refuse that
+    // if an earlier restart from the same base has produced blocks.
+    for copy in [latest].into_iter().chain(site_copy) {
+        if let Some(restart) = restart_from_base(copy)
+            && copy.height > restart.base
+        {
             bail!(
                 "the chain was already restarted from block {}, as timeline {}, and has reached block {}; nothing was changed. To \
                  continue the latest timeline, leave out --height and --timeline. {}",
@@ -202,30 +227,32 @@ fn repeated_restart(
 }
 
 /// The timelines that a plan can continue.
-struct Candidates {
-    /// Those of the backup.
+struct CandidateTimelines {
+    /// The timelines in the backup.
     branches: Vec<Branch>,
-    /// The last readable block of each of them, and of each disk.
+    /// The last readable block of each of those timelines, and of each disk.
     copies: Vec<Position>,
 }
 
 /// The timeline that a plan continues.
 struct ChosenTimeline {
-    /// Its best readable copy.
+    /// The timeline's best readable copy.
     best: Position,
-    /// Its highest block that is known to have been final. The backup may be damaged there.
+    /// The timeline's highest block that is known to have been final. It is above `best` if the
+    /// end of the backup is damaged.
     last_block: Height,
 }
 
-impl Candidates {
-    /// Collects the timelines of a survey. One that is disowned counts only if it is named.
+impl CandidateTimelines {
+    /// Collects the timelines of a survey. A disowned timeline counts only if it is `named`.
     fn of(survey: &Survey, named: Option<TimelineName>) -> Self {
         let is_named = |id: TimelineId| named.is_some_and(|name| name.matches(id));
-        let all = survey.backup.iter().flat_map(Backup::branches);
+        let all_branches = survey.backup.iter().flat_map(Backup::branches);
         let (branches, disowned): (Vec<_>, Vec<_>) =
-            all.partition(|branch| !branch.is_disowned || is_named(branch.id));
+            all_branches.partition(|branch| !branch.is_disowned || is_named(branch.id));
 
-        let is_disowned = |copy: &Position| disowned.iter().any(|one| one.id == timeline_of(copy));
+        let is_disowned =
+            |copy: &Position| disowned.iter().any(|branch| branch.id == timeline_of(copy));
         let superseded = survey.superseded.iter().map(Disk::position);
         let copies = branches
             .iter()
@@ -237,7 +264,7 @@ impl Candidates {
         Self { branches, copies }
     }
 
-    fn on(&self, id: TimelineId) -> impl Iterator<Item = &Position> {
+    fn copies_on(&self, id: TimelineId) -> impl Iterator<Item = &Position> {
         self.copies
             .iter()
             .filter(move |copy| timeline_of(copy) == id)
@@ -246,7 +273,7 @@ impl Candidates {
     /// Returns the best copy of the latest timeline.
     fn latest(&self) -> Option<&Position> {
         let id = timeline::latest(self.copies.iter())?;
-        self.on(id).max_by_key(|copy| rank(copy))
+        self.copies_on(id).max_by_key(|copy| rank(copy))
     }
 
     /// Chooses the named timeline, or else the latest.
@@ -265,7 +292,8 @@ impl Candidates {
                 "nothing survives here; name a backup as SOURCE, the chain with --home or --docker, or a node's data with --disk"
             );
         };
-        let unreadable = |timeline: &dyn std::fmt::Display| {
+
+        let unreadable_message = |timeline: &dyn std::fmt::Display| {
             format!(
                 "no block of timeline {timeline} can be read; choose one from `axolotl backup list` with --timeline"
             )
@@ -273,23 +301,31 @@ impl Candidates {
 
         let id = match named {
             Some(name) => {
-                let matching = self.copies.iter();
-                timeline::latest(matching.filter(|copy| name.matches(timeline_of(copy))))
+                let named_copies = self
+                    .copies
+                    .iter()
+                    .filter(|copy| name.matches(timeline_of(copy)));
+                timeline::latest(named_copies)
                     .or_else(|| self.parent_of_lost_restart(name, survey))
-                    .with_context(|| unreadable(&name))?
+                    .with_context(|| unreadable_message(&name))?
             }
             None => {
-                // Falling back to an earlier timeline would undo a restore without consent.
-                let numbers = self.branches.iter().map(|branch| branch.id.epoch);
-                if let Some(later) = numbers.max().filter(|number| *number > rank(latest).0) {
-                    bail!(unreadable(&later));
+                // The backup may have a later timeline of which no block can be read. Falling back
+                // to an earlier one would undo a restore without the operator's consent.
+                let highest_archived = self.branches.iter().map(|branch| branch.id.epoch).max();
+                if let Some(number) = highest_archived
+                    && number > latest.timelines.current().epoch
+                {
+                    bail!(unreadable_message(&number));
                 }
                 timeline_of(latest)
             }
         };
 
-        let best = self.on(id).max_by_key(|copy| rank(copy));
-        let best = best.expect("the timeline is that of a copy");
+        let best = self
+            .copies_on(id)
+            .max_by_key(|copy| rank(copy))
+            .expect("the timeline is that of a copy");
         let archived = self.branches.iter().filter(|branch| branch.id == id);
         Ok(ChosenTimeline {
             last_block: archived.fold(best.height, |last, branch| last.max(branch.end)),
@@ -297,20 +333,22 @@ impl Candidates {
         })
     }
 
-    /// Returns the timeline with the base of a restart of which only the registry's record is left.
+    /// Returns the timeline from which the restart to timeline `name` branched off. This serves
+    /// when nothing is left of that restart but its record in the registry's store.
     fn parent_of_lost_restart(&self, name: TimelineName, survey: &Survey) -> Option<TimelineId> {
         let stored = survey.own_store()?;
         let is_base = |copy: &&Position| {
-            EarlierRestart::of_store(stored, copy).is_some_and(|one| one.timeline == name.number())
+            EarlierRestart::of_store(stored, copy)
+                .is_some_and(|restart| restart.timeline == name.number())
         };
         self.copies.iter().find(is_base).map(timeline_of)
     }
 
     /// Fails if two copies of one timeline contradict each other.
-    fn check_one_branch(&self, id: TimelineId) -> anyhow::Result<()> {
-        for copy in self.on(id) {
+    fn ensure_no_fork(&self, id: TimelineId) -> anyhow::Result<()> {
+        for copy in self.copies_on(id) {
             let is_contradicted = self
-                .on(id)
+                .copies_on(id)
                 .any(|other| other.frontier().compare(&copy.frontier()) == FrontierGap::Fork);
             ensure!(
                 !is_contradicted,
@@ -323,31 +361,37 @@ impl Candidates {
     }
 
     /// Warns if another timeline has the number of the chosen one.
-    fn warn_of_twin(&self, id: TimelineId) {
-        let mut others = self.copies.iter().map(timeline_of);
-        if let Some(twin) = others.find(|other| other.epoch == id.epoch && *other != id) {
+    fn warn_of_duplicate_number(&self, id: TimelineId) {
+        let mut timelines = self.copies.iter().map(timeline_of);
+        if let Some(duplicate) = timelines.find(|other| other.epoch == id.epoch && *other != id) {
             output::note(&format!(
-                "warning: the chain was restarted twice as timeline {}. This plan continues {id}; for the other, use --timeline {twin}",
+                "warning: the chain was restarted twice as timeline {}. This plan continues {id}; for the other, use --timeline {duplicate}",
                 id.epoch
             ));
         }
     }
 }
 
-/// Plans a request that repeats no earlier one.
-fn choose(survey: &mut Survey, request: Request, candidates: &Candidates) -> anyhow::Result<Plan> {
-    // Forked disks must not decide where the timeline ends, so it is chosen again without them.
-    let id = timeline_of(&candidates.choose(request.timeline, survey)?.best);
+/// Plans a command that does not repeat an earlier one.
+fn plan_new_restore(
+    survey: &mut Survey,
+    flags: RestartFlags,
+    candidates: &CandidateTimelines,
+) -> anyhow::Result<Plan> {
+    // Choose the timeline provisionally, to find the disks that have forked from its archive.
+    let id = timeline_of(&candidates.choose(flags.timeline, survey)?.best);
     let archived = candidates.branches.iter().find(|branch| branch.id == id);
     let archived_end = archived.and_then(|branch| branch.newest.as_ref());
-    survey.set_forked_aside(archived_end, request.height.is_some())?;
+    survey.set_forked_aside(archived_end, flags.height.is_some())?;
 
-    let candidates = Candidates::of(survey, request.timeline);
-    let chosen = candidates.choose(request.timeline, survey)?;
-    candidates.check_one_branch(timeline_of(&chosen.best))?;
-    candidates.warn_of_twin(timeline_of(&chosen.best));
+    // Forked disks must not decide where the timeline ends, so it is chosen again without them.
+    let candidates = CandidateTimelines::of(survey, flags.timeline);
+    let chosen = candidates.choose(flags.timeline, survey)?;
+    candidates.ensure_no_fork(timeline_of(&chosen.best))?;
+    candidates.warn_of_duplicate_number(timeline_of(&chosen.best));
 
-    let procedure = choose_procedure(survey, &chosen, request)?;
+    // An unreadable disk may hold later blocks, which matters only if the plan would give them up.
+    let procedure = choose_procedure(survey, &chosen, flags)?;
     if procedure.may_lose_blocks() {
         survey.check_readable()?;
     } else {
@@ -359,26 +403,29 @@ fn choose(survey: &mut Survey, request: Request, candidates: &Candidates) -> any
         return Ok(Plan::new(procedure, chosen.best));
     }
 
-    let target = request.height.unwrap_or(chosen.last_block);
+    // A restart also needs a base and a new epoch.
+    let base_height = flags.height.unwrap_or(chosen.last_block);
     ensure!(
-        target <= chosen.last_block,
-        "--height {target}: the last block is {}",
+        base_height <= chosen.last_block,
+        "--height {base_height}: the last block is {}",
         chosen.last_block
     );
-    let mut plan = restart_from(survey, &chosen.best, target)?;
-    check_not_restarted(survey, &plan.end, request)?;
+    let mut plan = restart_from(survey, &chosen.best, base_height)?;
+    check_not_restarted(survey, &plan.end, flags)?;
 
-    // The archive to which the new site will write may know of later changes than the backup.
-    let in_destination = survey.destination.iter().flat_map(Backup::branches);
-    let in_destination: Vec<Position> = in_destination
+    // A restart must not undo a change of governance, so its base is compared with the latest
+    // copy. The archive to which the new site will write may have a later one than the backup.
+    let destination_branches = survey.destination.iter().flat_map(Backup::branches);
+    let destination_copies: Vec<Position> = destination_branches
         .filter(|branch| !branch.is_disowned)
         .filter_map(|branch| branch.newest)
         .collect();
-    let copies = candidates.latest().into_iter().chain(&in_destination);
+    let copies = candidates.latest().into_iter().chain(&destination_copies);
     let latest = copies.max_by_key(|copy| rank(copy)).unwrap_or(&chosen.best);
+
     match restart_epoch(&plan.end, latest, survey.highest_epoch()) {
         Ok(epoch) => plan.epoch = Some(epoch),
-        Err(refusal) if request.only_unpacks => plan.refusal = Some(refusal),
+        Err(refusal) if flags.only_unpacks => plan.refusal = Some(refusal),
         Err(refusal) => bail!(
             "{refusal}; choose a later --height from `axolotl backup list`. {SUCCESSOR_ADVICE}"
         ),
@@ -386,47 +433,52 @@ fn choose(survey: &mut Survey, request: Request, candidates: &Candidates) -> any
     Ok(plan)
 }
 
-/// Chooses the procedure that loses least, unless only a restart is safe or possible.
+/// Chooses the procedure that loses the fewest blocks, unless only a restart is safe or possible.
 fn choose_procedure(
     survey: &mut Survey,
     chosen: &ChosenTimeline,
-    request: Request,
+    flags: RestartFlags,
 ) -> anyhow::Result<Procedure> {
     let best = &chosen.best;
-    let certified = survey.certified(best).cloned();
-    plan::cross_check(&mut survey.disks, best, certified.as_ref());
+    let certificate = survey.certified(best).cloned();
+    plan::cross_check(&mut survey.disks, best, certificate.as_ref());
 
-    // Sound survivors may hold the last certified block as a lock only.
-    let needed = match certified.as_ref().map(Frontier::from) {
+    // The survivors must have every block that is known to be final. The exception is the block of
+    // the registry's certificate, which intact validators may hold only as a lock. They cannot do
+    // so if the certificate is from a later epoch than any copy has reached.
+    let required_by_certificate = match certificate.as_ref().map(Frontier::from) {
         Some(proven) if proven.compare(&best.frontier()) == FrontierGap::Epoch => proven.height,
         Some(proven) => Height(proven.height.0.saturating_sub(1)),
         None => Height(0),
     };
-    let needed = needed.max(chosen.last_block);
+    let final_height = required_by_certificate.max(chosen.last_block);
 
-    // With a store from before an earlier restore, no recovery would ever start.
-    let has_old_registry = survey
+    // A registry whose store predates an earlier restore does not know the current validators, and
+    // would never start a recovery.
+    let has_outdated_registry = survey
         .own_store()
-        .is_some_and(|stored| !knows_timeline(stored, rank(best).0));
+        .is_some_and(|stored| !knows_timeline(stored, best.timelines.current().epoch));
     let has_forked_validator = survey
         .forked
         .iter()
-        .any(|disk| disk.is_in_site && disk.has_seat_at(disk.position()));
+        .any(|disk| disk.is_site_validator_at(disk.position()));
 
     // Only a restart gives the chain new validators. In these cases the old ones must not continue.
-    let procedure = if has_old_registry || has_forked_validator || request.forces_restart() {
+    let procedure = if has_outdated_registry || has_forked_validator || flags.forces_restart() {
         Procedure::Restart
     } else {
-        match plan::choose(&survey.disks, best, needed, survey.has_own_registry()) {
-            // The registry may then want more survivors, and forces nothing if it does not.
+        match plan::choose(&survey.disks, best, final_height, survey.has_own_registry()) {
+            // A registry that allows for Byzantine survivors may need more of them than were
+            // counted here. Permitting force is harmless: it is not used if there are enough.
             Procedure::Recovery if survey.suspects_liars => Procedure::ForcedRecovery,
             procedure => procedure,
         }
     };
 
-    let loses_unasked =
-        procedure.may_lose_blocks() && !request.chooses_block() && !request.only_unpacks;
-    if loses_unasked && let Some(disk) = plan::repairable(&survey.disks, best) {
+    // Blocks that the nodes could still repair are given up only if the operator chose a block.
+    let may_lose_blocks_unasked =
+        procedure.may_lose_blocks() && !flags.chooses_block() && !flags.only_unpacks;
+    if may_lose_blocks_unasked && let Some(disk) = plan::repairable(&survey.disks, best) {
         bail!(
             "{} holds later blocks behind a damaged one that another node has. Run `axolotl up`, so that the nodes repair each other; or give those blocks up with --height {}",
             disk.name,
@@ -437,11 +489,15 @@ fn choose_procedure(
 }
 
 /// Refuses a second restart from the block from which the site's registry has last restarted.
-fn check_not_restarted(survey: &Survey, base: &Position, request: Request) -> anyhow::Result<()> {
+fn check_not_restarted(
+    survey: &Survey,
+    base: &Position,
+    flags: RestartFlags,
+) -> anyhow::Result<()> {
     let earlier = survey
         .own_store()
         .and_then(|stored| EarlierRestart::of_store(stored, base))
-        .filter(|restart| !request.only_unpacks && !restart.is_abandoned_by(request.timeline));
+        .filter(|restart| !flags.only_unpacks && !restart.is_abandoned_by(flags.timeline));
     let Some(restart) = earlier else {
         return Ok(());
     };
@@ -454,53 +510,61 @@ fn check_not_restarted(survey: &Survey, base: &Position, request: Request) -> an
     )
 }
 
-/// Plans a restart from block `target` of the chain that ends at `best`, apart from its epoch.
+/// Plans a restart from block `target` of the chain that ends at `best`. The caller sets the epoch.
 fn restart_from(survey: &mut Survey, best: &Position, target: Height) -> anyhow::Result<Plan> {
-    let line = &best.timelines;
+    let timelines = &best.timelines;
     let origin = survey.origin();
     ensure!(
         target >= origin.height(),
         "--height {target}: this chain begins at block {origin}, and its backups hold nothing of the chain that it continues; \
          choose a height from `axolotl backup list`"
     );
-    let restart = |end: Position, state: StateSource| Plan {
+
+    let restart_plan = |end: Position, state: StateSource| Plan {
         state: Some(state),
         ..Plan::new(Procedure::Restart, end)
     };
 
-    // A disk has the state at hand, whereas an archive has blocks to execute first.
+    // Prefer a disk that ends at the target: it has the state already, whereas an archive's blocks
+    // must be executed first.
     let disks = survey.disks.iter().chain(&survey.superseded);
-    let ends_on_line = |disk: &&Disk| {
-        let last_shared = line.last_shared_height(&disk.position().timelines);
+    let ends_on_chain = |disk: &&Disk| {
+        let last_shared = timelines.last_shared_height(&disk.position().timelines);
         last_shared.is_none_or(|last_shared| disk.position().height <= last_shared)
     };
-    let on_line: Vec<&Disk> = disks.filter(ends_on_line).collect();
-    let at_target = on_line
+    let disks_on_chain: Vec<&Disk> = disks.filter(ends_on_chain).collect();
+    let disk_at_target = disks_on_chain
         .iter()
         .filter(|disk| disk.position().height == target)
         .min_by_key(|disk| {
-            // The disk of another restart from this block has the same state, but other records.
-            let is_of_other_restart = !line.includes_state_of(&disk.position().timelines, target);
+            // A disk of another restart from this block has the same state but other epoch records,
+            // so it is the last choice. Then prefer the latest epoch, and then the longest history.
+            let is_of_other_restart =
+                !timelines.includes_state_of(&disk.position().timelines, target);
             (
                 is_of_other_restart,
                 Reverse(disk.position().epoch),
                 disk.state.holdings.oldest_block,
             )
         });
-    if let Some(&disk) = at_target {
+    if let Some(&disk) = disk_at_target {
         let state = StateSource::Disk(disk.clone().into());
-        return Ok(restart(disk.position().clone(), state));
+        return Ok(restart_plan(disk.position().clone(), state));
     }
-    let heights = on_line.iter().map(|disk| disk.position().height);
-    let nearest_disk = heights.filter(|height| *height < target).max();
 
-    let backup = survey.backup.as_mut();
-    let backup =
-        backup.context("--height needs a backup as SOURCE, unless a disk ends at that block")?;
-    match backup.span(line, target)? {
-        Some(span) if span.end.height == target => {
-            Ok(restart(span.end.clone(), StateSource::Backup(span.into())))
-        }
+    // Otherwise the backup must reach the target. If it does not, the error names the nearest lower
+    // block from which a restart is possible.
+    let disk_heights = disks_on_chain.iter().map(|disk| disk.position().height);
+    let nearest_disk = disk_heights.filter(|height| *height < target).max();
+    let backup = survey
+        .backup
+        .as_mut()
+        .context("--height needs a backup as SOURCE, unless a disk ends at that block")?;
+    match backup.span(timelines, target)? {
+        Some(span) if span.end.height == target => Ok(restart_plan(
+            span.end.clone(),
+            StateSource::Backup(span.into()),
+        )),
         nearest => {
             let nearest_in_backup = nearest.map(|span| span.end.height);
             bail!(shortfall(nearest_disk.max(nearest_in_backup), target))

@@ -1,4 +1,4 @@
-//! Recognises a restore that has already been carried out. Pure.
+//! Recognises a restore that has already been carried out. This module is pure.
 //!
 //! A restored chain takes transactions while its old blocks return. If the operator repeats the
 //! command then, a second restart from the same block would discard those transactions. So a
@@ -16,52 +16,60 @@ use super::timeline::TimelineName;
 /// A restart that has taken place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct EarlierRestart {
-    /// The timeline that it started.
+    /// The number of the timeline that the restart created.
     pub(super) timeline: Epoch,
-    /// The block from which it continued.
+    /// The block from which the restart continued.
     pub(super) base: Height,
 }
 
 impl EarlierRestart {
-    /// Returns the newest restart that a copy has gone through. `stores` show which timelines
-    /// started with a forced recovery instead.
+    /// Returns the newest restart that a copy of the chain has gone through. The registry's
+    /// `stores` show which timelines started with a forced recovery instead.
     pub(super) fn of_copy(copy: &Position, stores: &[Stored]) -> Option<Self> {
-        let is_forced = |epoch: &Epoch| {
+        let is_forced_recovery = |epoch: &Epoch| {
             let mut records = stores.iter().filter_map(|stored| stored.records.get(epoch));
             records.any(|signed| signed.record.kind == RecordKind::Forced)
         };
+
+        // Only a recovery adopts a block. One that adopts none is recognised by its record.
         let mut timelines = copy.timelines.0.iter();
-        let timeline = timelines.rfind(|one| one.adopts.is_none() && !is_forced(&one.epoch))?;
+        let timeline = timelines
+            .rfind(|timeline| timeline.adopts.is_none() && !is_forced_recovery(&timeline.epoch))?;
         Some(Self {
             timeline: timeline.epoch,
             base: Height(timeline.first.0.saturating_sub(1)),
         })
     }
 
-    /// Returns the newest restart in a registry's store, if it continued from this very block.
+    /// Returns the newest restart in a registry's store, if it continued from the block `base`.
     ///
     /// The store is the only trace of a restart whose validators are lost, or on other machines.
     pub(super) fn of_store(stored: &Stored, base: &Position) -> Option<Self> {
         let mut records = stored.records.values().map(|signed| &signed.record);
         let record = records.rfind(|record| record.kind == RecordKind::Restart)?;
-        (record.handover.as_ref()?.base == base.hash).then_some(Self {
+        let continues_from_base = record.handover.as_ref()?.base == base.hash;
+        continues_from_base.then_some(Self {
             timeline: record.number,
             base: record.base_height,
         })
     }
 
-    /// Returns the timeline that it continued, on a line that has gone through it.
-    pub(super) fn parent_on(&self, line: &Timelines) -> TimelineId {
-        let parent = line.0.iter().rfind(|earlier| earlier.epoch < self.timeline);
+    /// Returns the timeline from which this restart branched off. `timelines` are those of a copy
+    /// that has gone through the restart.
+    pub(super) fn parent_on(&self, timelines: &Timelines) -> TimelineId {
+        let parent = timelines
+            .0
+            .iter()
+            .rfind(|earlier| earlier.epoch < self.timeline);
         parent.copied().unwrap_or(Timeline::ORIGINAL).into()
     }
 
-    /// Whether `--timeline` shows that the operator knows of this restart, and gives it up.
+    /// Returns whether `--timeline` shows that the operator knows of this restart, and gives it up.
     pub(super) fn is_abandoned_by(&self, named: Option<TimelineName>) -> bool {
         named.is_some_and(|named| named.number() >= self.timeline)
     }
 
-    /// Returns how to restart from the same block once more.
+    /// Returns the advice on how to restart from the same block once more.
     pub(super) fn how_to_abandon(&self) -> String {
         format!(
             "To give up the blocks of timeline {0} and restart from block {1} again, use --timeline {0} --height {1}",
@@ -74,14 +82,14 @@ impl EarlierRestart {
 pub(super) struct RequestedBase {
     /// The timelines that lead to the block.
     pub(super) line: Timelines,
-    /// `--height`.
+    /// The value of `--height`.
     pub(super) height: Option<Height>,
-    /// The last surviving block on `line`, which counts without `--height`.
+    /// The last surviving block on those timelines. It is the base if `--height` is absent.
     pub(super) last_block: Height,
 }
 
 impl RequestedBase {
-    /// Whether this is the base of a restart that `copy` has gone through.
+    /// Returns whether this block is the base of `restart`, which `copy` has gone through.
     pub(super) fn is_base_of(&self, restart: EarlierRestart, copy: &Position) -> bool {
         let is_same_height = match self.height {
             Some(height) => height == restart.base,

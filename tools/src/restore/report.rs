@@ -1,4 +1,4 @@
-//! Shows what survives, and the plan.
+//! Shows the operator what survives and what the restore will do, as text or as JSON.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -17,64 +17,77 @@ use super::{
 };
 use crate::backup::inspect::block_time;
 
-/// The output of `axolotl restore`.
+/// The output of `axolotl restore`. The names of the serialized fields are the keys of `--json`.
 #[derive(Serialize)]
 pub(super) struct Report {
-    found: Vec<Found>,
+    /// The surviving copies of the chain.
+    found: Vec<SurvivingCopy>,
+    /// Whether the site has a registry, original or restored.
     has_registry: bool,
     procedure: Procedure,
+    /// The last block that the plan is sure to keep.
     #[serde(flatten)]
-    end: End,
+    end: HeadSummary,
+    /// The hash of that block.
     block_hash: Hash,
     genesis_hash: Hash,
-    /// Of a restart: the lowest block that comes back, and the new epoch.
+    /// For a restart: the lowest block that is restored.
     oldest_block: Option<Height>,
+    /// For a restart: the new epoch.
     epoch: Option<Epoch>,
     offline_keys: Option<OfflineKeys>,
-    /// The files for their holders, once only approvals are missing.
+    /// The files that the holders of offline keys must approve, if nothing else is missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     to_approve: Option<UnapprovedRestart>,
-    /// The flags that give the consent for this plan.
+    /// The flags with which the operator consents to this plan.
     pub(super) needs: Vec<&'static str>,
-    /// Whether it was carried out.
+    /// Whether the plan was carried out.
     pub(super) restored: bool,
+    /// The time of the plan's last block, in Unix seconds.
     #[serde(skip)]
     timestamp: u64,
     #[serde(skip)]
     origin: Origin,
-    /// The highest block that is known to have been final.
+    /// The highest block for which a registry's store has a commit certificate.
     #[serde(skip)]
     certified: Option<Height>,
-    /// Blocks that survive below a gap.
+    /// Blocks that survive below a gap, and so cannot be restored.
     #[serde(skip)]
     stranded: BlockRanges,
+    /// Blocks that an archive has lost, and that no other source has.
     #[serde(skip)]
     lost_from_archive: BlockRanges,
+    /// The restart of an earlier run, if this command only finishes it.
     #[serde(skip)]
     finishes: Option<EarlierRestart>,
 }
 
-/// Kind of a disk that is on another branch than the archive.
-const FORKED: &str = "forked";
-/// Kind of an archived timeline that was given up with `backup disown`.
-const DISOWNED: &str = "disowned";
+/// The kind of a disk whose blocks contradict the archive.
+const FORKED_KIND: &str = "forked";
+/// The kind of an archived timeline that was given up with `backup disown`.
+const DISOWNED_KIND: &str = "disowned";
 
+/// A disk, or one timeline of a backup: a row of the table `FOUND`.
 #[derive(Serialize)]
-struct Found {
+struct SurvivingCopy {
+    /// The disk's label or path, or the backup's URL.
     source: String,
+    /// What the copy is, such as "validator", "old copy" or "backup".
     kind: &'static str,
+    /// The copy's last block.
     #[serde(flatten)]
-    end: End,
+    end: HeadSummary,
 }
 
+/// The last block of a copy or of the plan.
 #[derive(Serialize)]
-struct End {
+struct HeadSummary {
     timeline: Epoch,
     height: Height,
     time: String,
 }
 
-impl From<&Position> for End {
+impl From<&Position> for HeadSummary {
     fn from(position: &Position) -> Self {
         Self {
             timeline: position.timelines.current().epoch,
@@ -85,14 +98,14 @@ impl From<&Position> for End {
 }
 
 /// Lists the disks and the timelines of the backups.
-fn found(survey: &Survey, plan: &Plan) -> Vec<Found> {
-    let of_disk = |disk: &Disk, kind| Found {
+fn surviving_copies(survey: &Survey, plan: &Plan) -> Vec<SurvivingCopy> {
+    let of_disk = |disk: &Disk, kind| SurvivingCopy {
         source: disk.name.clone(),
         kind,
         end: disk.position().into(),
     };
 
-    let mut found = Vec::new();
+    let mut copies = Vec::new();
     for disk in &survey.disks {
         let kind = match disk.flaw {
             Some(Flaw::OldCopy) => "old copy",
@@ -100,26 +113,31 @@ fn found(survey: &Survey, plan: &Plan) -> Vec<Found> {
             None if disk.has_seat_at(&plan.end) => "validator",
             None => "node",
         };
-        found.push(of_disk(disk, kind));
+        copies.push(of_disk(disk, kind));
     }
-    found.extend(survey.forked.iter().map(|disk| of_disk(disk, FORKED)));
-    let superseded = survey.superseded.iter();
-    found.extend(superseded.map(|disk| of_disk(disk, "superseded")));
+    for disk in &survey.forked {
+        copies.push(of_disk(disk, FORKED_KIND));
+    }
+    for disk in &survey.superseded {
+        copies.push(of_disk(disk, "superseded"));
+    }
 
     for backup in survey.backups() {
         for branch in backup.branches() {
-            found.extend(branch.newest.as_ref().map(|end| Found {
+            let Some(end) = &branch.newest else { continue };
+            let kind = if branch.is_disowned {
+                DISOWNED_KIND
+            } else {
+                "backup"
+            };
+            copies.push(SurvivingCopy {
                 source: backup.url.to_string(),
-                kind: if branch.is_disowned {
-                    DISOWNED
-                } else {
-                    "backup"
-                },
+                kind,
                 end: end.into(),
-            }));
+            });
         }
     }
-    found
+    copies
 }
 
 impl Report {
@@ -127,11 +145,19 @@ impl Report {
         survey: &Survey,
         plan: &Plan,
         history: &HistorySources,
-        needs: Vec<&'static str>,
+        consent_flags: Vec<&'static str>,
     ) -> Self {
         let is_restart = plan.procedure == Procedure::Restart;
+        let offline_keys = match &survey.backup {
+            Some(backup) => backup.spec.authorities.offline_keys.clone(),
+            None => survey
+                .disks
+                .iter()
+                .find_map(|disk| disk.state.offline_keys.clone()),
+        };
+
         Self {
-            found: found(survey, plan),
+            found: surviving_copies(survey, plan),
             has_registry: survey.registry.is_some(),
             procedure: plan.procedure,
             end: (&plan.end).into(),
@@ -142,36 +168,35 @@ impl Report {
             lost_from_archive: history.lost_from_archive(),
             finishes: plan.finishes,
             epoch: plan.epoch,
-            offline_keys: match &survey.backup {
-                Some(backup) => backup.spec.authorities.offline_keys.clone(),
-                None => survey
-                    .disks
-                    .iter()
-                    .find_map(|disk| disk.state.offline_keys.clone()),
-            },
+            offline_keys,
             to_approve: None,
-            needs,
+            needs: consent_flags,
             restored: false,
-            certified: survey.certified(&plan.end).map(|one| one.height),
+            certified: survey
+                .certified(&plan.end)
+                .map(|certificate| certificate.height),
             timestamp: plan.end.timestamp,
             origin: survey.origin(),
         }
     }
 
-    /// Prints the plan; to stderr if stdout is for JSON.
+    /// Prints the report as text. It goes to standard error if standard output is for JSON.
     pub(super) fn show(&self, is_json: bool) -> anyhow::Result<()> {
-        match is_json {
-            true => output::note(&self.text()),
-            false => output::print(&self.text())?,
+        if is_json {
+            output::note(&self.text());
+        } else {
+            output::print(&self.text())?;
         }
         Ok(())
     }
 
-    /// Returns the error of a failed restore. If only approvals are missing, a script first gets the report, with the files.
+    /// Returns the error of a failed restore unchanged. If only approvals are missing, first prints
+    /// the JSON report, from which a script learns which files must be approved.
     pub(super) fn fail(&mut self, error: anyhow::Error, is_json: bool) -> anyhow::Error {
         self.to_approve = error.downcast_ref().cloned();
         if is_json && self.to_approve.is_some() {
-            // A closed pipe must not replace the error: it would count as success.
+            // Ignore a failure to print. A closed pipe gives exit code 0, so returning that error
+            // would make the failed restore look successful.
             let _ = output::print_json(&*self);
         }
         error
@@ -187,8 +212,8 @@ impl Report {
     }
 
     /// Describes the blocks that the plan gives up.
-    fn loss(&self) -> String {
-        if self.found.iter().any(|one| one.kind == FORKED) {
+    fn describe_loss(&self) -> String {
+        if self.found.iter().any(|copy| copy.kind == FORKED_KIND) {
             return "the branch of the forked disks and every later block, with their transactions"
                 .to_owned();
         }
@@ -197,8 +222,12 @@ impl Report {
         }
 
         let mut loss = "every later block, with its transactions".to_owned();
-        let live = self.found.iter().filter(|one| one.kind != DISOWNED);
-        let latest = live.map(|one| (one.end.timeline, one.end.height)).max();
+        let latest = self
+            .found
+            .iter()
+            .filter(|copy| copy.kind != DISOWNED_KIND)
+            .map(|copy| (copy.end.timeline, copy.end.height))
+            .max();
         match latest {
             Some((timeline, height)) if timeline > self.end.timeline => {
                 loss += &format!(
@@ -206,8 +235,10 @@ impl Report {
                 );
             }
             _ => {
-                let reached = latest.map(|(_, height)| height).max(self.certified);
-                if let Some(height) = reached.filter(|height| *height > self.end.height) {
+                let highest_known = latest.map(|(_, height)| height).max(self.certified);
+                if let Some(height) = highest_known
+                    && height > self.end.height
+                {
                     loss += &format!("; the chain had reached block {height}");
                 }
             }
@@ -215,8 +246,8 @@ impl Report {
         loss
     }
 
-    /// Describes the history of a restart, unless it is whole.
-    fn history(&self) -> Option<String> {
+    /// Describes which old blocks a restart lacks. Returns `None` if its history is complete.
+    fn describe_incomplete_history(&self) -> Option<String> {
         let oldest = self.oldest_block?;
         if self.origin.is_history_complete(oldest) {
             return None;
@@ -235,8 +266,9 @@ impl Report {
         Some(history)
     }
 
+    /// Renders the table of surviving copies, followed by the plan.
     pub(super) fn text(&self) -> String {
-        let cells = |Found { source, kind, end }: &Found| {
+        let cells = |SurvivingCopy { source, kind, end }: &SurvivingCopy| {
             [
                 source.clone(),
                 (*kind).to_owned(),
@@ -247,6 +279,23 @@ impl Report {
             .map(table::plain)
         };
         let rows: Vec<_> = self.found.iter().map(cells).collect();
+        let headings = ["FOUND", "KIND", "TIMELINE", "HEIGHT", "TIME"];
+
+        let plan_lines = self.plan_lines();
+        format!(
+            "{}\n{}\n",
+            table::render(headings, &rows, false),
+            table::facts(&plan_lines)
+        )
+    }
+
+    /// Returns the lines that describe the plan, each as a label and a text.
+    fn plan_lines(&self) -> Vec<(&'static str, String)> {
+        let registry = if self.has_registry {
+            "found"
+        } else {
+            "not found"
+        };
         let steps = match self.procedure {
             Procedure::Start => "start the registry and the surviving validators",
             Procedure::TakeOver => {
@@ -258,54 +307,39 @@ impl Report {
             Procedure::ForcedRecovery => "force a recovery from the surviving validators",
             Procedure::Restart => "restart the chain with new validators",
         };
-        let age = Duration::from_secs(
-            UNIX_EPOCH
-                .elapsed()
-                .unwrap_or_default()
-                .as_secs()
-                .saturating_sub(self.timestamp),
+
+        let now_secs = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        let age = Duration::from_secs(now_secs.saturating_sub(self.timestamp));
+        let last_block = format!(
+            "{} at {} ({} ago)",
+            self.end.height,
+            self.end.time,
+            humantime::format_duration(age)
         );
-        let mut facts = vec![
-            (
-                "Registry",
-                if self.has_registry {
-                    "found"
-                } else {
-                    "not found"
-                }
-                .to_owned(),
-            ),
+
+        let mut lines = vec![
+            ("Registry", registry.to_owned()),
             ("Plan", steps.to_owned()),
-            (
-                "Last block",
-                format!(
-                    "{} at {} ({} ago)",
-                    self.end.height,
-                    self.end.time,
-                    humantime::format_duration(age)
-                ),
-            ),
-            ("Loses", self.loss()),
+            ("Last block", last_block),
+            ("Loses", self.describe_loss()),
         ];
-        facts.extend(self.history().map(|history| ("History", history)));
-        facts.extend(self.finishes.map(|restart| {
+        if let Some(history) = self.describe_incomplete_history() {
+            lines.push(("History", history));
+        }
+        if let Some(restart) = self.finishes {
             let text = format!(
                 "the chain was already restarted from block {}, so this command only finishes that. {}",
                 restart.base,
                 restart.how_to_abandon()
             );
-            ("Repeated", text)
-        }));
-        facts.extend(self.epoch.map(|epoch| ("New epoch", epoch.to_string())));
-        facts.extend((!self.needs.is_empty()).then(|| ("Needs", self.needs.join(" "))));
-        format!(
-            "{}\n{}\n",
-            table::render(
-                ["FOUND", "KIND", "TIMELINE", "HEIGHT", "TIME"],
-                &rows,
-                false
-            ),
-            table::facts(&facts)
-        )
+            lines.push(("Repeated", text));
+        }
+        if let Some(epoch) = self.epoch {
+            lines.push(("New epoch", epoch.to_string()));
+        }
+        if !self.needs.is_empty() {
+            lines.push(("Needs", self.needs.join(" ")));
+        }
+        lines
     }
 }

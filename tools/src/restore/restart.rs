@@ -1,4 +1,5 @@
-//! The last resort: new validators continue from the highest block of backup and disks.
+//! Restarts a chain, the last resort of a restore: new validators continue from the highest block
+//! that survives in the backup or on a disk.
 
 use std::{
     fs::{self, File},
@@ -32,8 +33,9 @@ use crate::{
     },
 };
 
-const ADMIN_TOKEN: &str = "admin_token";
+const ADMIN_TOKEN_FILE: &str = "admin_token";
 
+/// Fails if the chain has owners. Each owner starts its own validators, so this command cannot.
 pub(super) fn check_unowned(end: &Position) -> anyhow::Result<()> {
     ensure!(
         end.ownership.is_none(),
@@ -45,82 +47,94 @@ pub(super) fn check_unowned(end: &Position) -> anyhow::Result<()> {
 
 /// Checks, before anything is stopped, that the chain can be restarted here and runs nowhere.
 pub(super) async fn check(restore: &Restore<'_>) -> anyhow::Result<()> {
-    let (survey, end) = (&restore.survey, &restore.plan.end);
-    check_unowned(end)?;
-    let voting = survey
+    let survey = &restore.survey;
+    check_unowned(&restore.plan.end)?;
+
+    let running_validator = survey
         .disks
         .iter()
         .chain(&survey.forked)
         .find(|disk| disk.state.is_running && disk.has_seat_at(disk.position()));
-    if let Some(disk) = voting {
+    if let Some(disk) = running_validator {
         anyhow::bail!(
             "the validator {} still runs, and a restart would fork its chain; stop it first (`axolotl down`)",
             disk.name
         );
     }
+
+    // Fail now if no valid authority key can be found.
     signer(restore).await?;
+
+    // Only a registry's store has the addresses of the old nodes.
     if survey.stores.is_empty() {
         old_site::warn_if_unnamed(&restore.args.old_node);
     }
     restore.ensure_alone().await
 }
 
-/// Finds the authority key: the one that was named, that of `AUTHORITY_COMMAND`, the surviving registry's, or the backup's.
+/// Finds the authority key. In order of precedence, it comes from `--authority-key`,
+/// `AUTHORITY_COMMAND`, the registry's key file, or the backup.
 async fn authority_key(restore: &Restore<'_>) -> anyhow::Result<AuthorityKey> {
-    let (named, survey) = (restore.args.authority_key.as_ref(), &restore.survey);
-    if named.is_none()
+    let survey = &restore.survey;
+    let named_file = restore.args.authority_key.as_ref();
+    if named_file.is_none()
         && let Some(command) = probe_authority_command(&restore.startup).await?
     {
         return Ok(AuthorityKey::Outside(command));
     }
-    let setting = restore
+
+    let configured_file = restore
         .startup
         .plan
         .text(Role::Registry, "AUTHORITY_KEY_FILE")
         .map(PathBuf::from);
-    let own = setting
+    let registry_file = configured_file
         .or_else(|| Some(survey.registry.as_ref()?.join("authority_key")))
         .filter(|file| file.exists());
-    Ok(AuthorityKey::Here(match named.or(own.as_ref()) {
+    let key = match named_file.or(registry_file.as_ref()) {
         Some(file) => read_authority_key(&restore.startup, file)?,
         None => survey.registry_backup().and_then(|backup| backup.key.clone()).context(
             "the authority key is lost; name a backup that has it, pass --authority-key, or set AUTHORITY_COMMAND and AUTHORITY_PUBLIC_KEY",
         )?,
-    }))
+    };
+    Ok(AuthorityKey::Here(key))
 }
 
-/// Finds the newest appointment of a key: in the registry, the backup and the chain's records, or else beside the key's file.
+/// Finds the newest appointment of `key` in the surviving registry, the backup and the disks, or
+/// else beside the key's file. Ignores appointments of an older generation than the chain's.
 fn appointment_of(restore: &Restore<'_>, key: PublicKey) -> anyhow::Result<Option<Appointment>> {
     let survey = &restore.survey;
-    let read = |directory: Option<&Path>| {
+    let read_from = |directory: Option<&Path>| {
         directory.map_or(Ok(None), |directory| {
             read_appointment(&appointment_path(directory))
         })
     };
-    let is_current =
-        |one: &Appointment| one.key == key && one.generation >= restore.plan.end.generation;
-    let used = read(survey.registry.as_deref())?
+    let is_current = |appointment: &Appointment| {
+        appointment.key == key && appointment.generation >= restore.plan.end.generation
+    };
+
+    let in_registry = read_from(survey.registry.as_deref())?;
+    let in_backup = survey
+        .registry_backup()
+        .and_then(|backup| backup.contents.appointment.clone());
+    let on_disks = survey
+        .disks
+        .iter()
+        .filter_map(|disk| disk.state.appointment.clone());
+    let newest = in_registry
         .into_iter()
-        .chain(
-            survey
-                .registry_backup()
-                .and_then(|backup| backup.contents.appointment.clone()),
-        )
-        .chain(
-            survey
-                .disks
-                .iter()
-                .filter_map(|disk| disk.state.appointment.clone()),
-        )
-        .map(|one| *one)
+        .chain(in_backup)
+        .chain(on_disks)
+        .map(|boxed| *boxed)
         .filter(is_current)
-        .max_by_key(|one| one.generation);
-    if used.is_some() {
-        return Ok(used);
+        .max_by_key(|appointment| appointment.generation);
+    if newest.is_some() {
+        return Ok(newest);
     }
-    // Last, since that file may still be collecting approvals.
-    let beside = read(restore.args.authority_key.as_deref().and_then(Path::parent))?;
-    Ok(beside.map(|one| *one).filter(is_current))
+
+    // The appointment beside the key is the last choice, because it may still lack approvals.
+    let beside_key = read_from(restore.args.authority_key.as_deref().and_then(Path::parent))?;
+    Ok(beside_key.map(|boxed| *boxed).filter(is_current))
 }
 
 /// Returns the key that signs the restart, checked against the backup's genesis.
@@ -130,6 +144,7 @@ pub(super) async fn signer(restore: &Restore<'_>) -> anyhow::Result<Signer> {
         Some(file) => Some(read_json(file)?),
         None => appointment_of(restore, key.public())?,
     };
+
     let generation = Appointment::generation_of(appointment.as_ref());
     ensure!(
         generation >= restore.plan.end.generation,
@@ -141,13 +156,12 @@ pub(super) async fn signer(restore: &Restore<'_>) -> anyhow::Result<Signer> {
     Ok(Signer { key, appointment })
 }
 
-/// Stages the new validators and their registry; returns the history that they start without. The site is stopped.
+/// Stages the new validators and their registry, and returns the history that they start without.
+/// The site must be stopped.
 pub(super) async fn stage(restore: &Restore<'_>, staging: &Staging) -> anyhow::Result<Deferred> {
-    let (inputs, signer, end) = (
-        Inputs::of(restore)?,
-        signer(restore).await?,
-        &restore.plan.end,
-    );
+    let end = &restore.plan.end;
+    let inputs = Inputs::of(restore)?;
+    let signer = signer(restore).await?;
     check_authority(
         &inputs.spec,
         None,
@@ -157,6 +171,8 @@ pub(super) async fn stage(restore: &Restore<'_>, staging: &Staging) -> anyhow::R
 
     let sources = Readable::of_restart(restore, inputs.disk.as_deref())?;
     let deferred = Deferred::of_restart(restore, &sources);
+
+    // If an earlier run has signed the record, the staged validators have the chain already.
     let chain = restore.work.join("chain");
     if !staging.record().exists() {
         let above_deferred = deferred.blocks.last().map(Height::next);
@@ -178,25 +194,22 @@ pub(super) async fn stage(restore: &Restore<'_>, staging: &Staging) -> anyhow::R
         signer: &signer,
     };
     let signed = site.build(restore.ensure_alone()).await?;
-    if let Some(token) = restore
-        .survey
-        .registry
-        .as_ref()
-        .map(|old| old.join(ADMIN_TOKEN))
-        .filter(|file| file.exists())
-    {
-        copy_text(&token, &staging.registry().join(ADMIN_TOKEN))?;
+
+    // Keep the old registry's admin token, and the decisions in its store.
+    if let Some(old_registry) = &restore.survey.registry {
+        let token = old_registry.join(ADMIN_TOKEN_FILE);
+        if token.exists() {
+            copy_text(&token, &staging.registry().join(ADMIN_TOKEN_FILE))?;
+        }
     }
-    if let Some(old) = restore.survey.store_to_keep(end) {
-        // A target that the validators have not reached may have been overridden by a setting since.
-        let is_reached = old
+    if let Some(old_store) = restore.survey.store_to_keep(end) {
+        // Keep the requested number of validators only if the chain had reached it. Otherwise a
+        // setting may have overridden that request since.
+        let was_target_reached = old_store
             .target
             .is_some_and(|scaled| scaled.target == end.validators.len());
-        carry_over(
-            &staging.registry(),
-            old,
-            is_reached && restore.args.nodes.is_none(),
-        )?;
+        let keeps_target = was_target_reached && restore.args.nodes.is_none();
+        carry_over(&staging.registry(), old_store, keeps_target)?;
     }
 
     let loss = AcceptedLoss {
@@ -207,30 +220,36 @@ pub(super) async fn stage(restore: &Restore<'_>, staging: &Staging) -> anyhow::R
     Ok(deferred)
 }
 
-/// Returns the old blocks that the restored chain will not miss. For any other that no node holds,
-/// its check fails.
+/// Returns the old blocks that the new registry accepts as lost. It reports any other block that no
+/// node holds as missing.
 fn accepted_loss(restore: &Restore<'_>) -> BlockRanges {
     let survey = &restore.survey;
-    let below =
+    let blocks_below =
         |height: Height| BlockRanges::of(survey.origin().first_block(), Height(height.0 - 1));
-    let old_store = survey.store_to_keep(&restore.plan.end);
-    let accepted_before = old_store.map(|stored| stored.accepted_loss.blocks.clone());
-    let still_lost =
-        below(restore.history.oldest_block()).intersection(&accepted_before.unwrap_or_default());
 
-    // Blocks that a surviving site was missing already must not be forgotten by its restart.
+    let accepted_before = survey
+        .store_to_keep(&restore.plan.end)
+        .map(|stored| stored.accepted_loss.blocks.clone())
+        .unwrap_or_default();
+    let still_lost = blocks_below(restore.history.oldest_block()).intersection(&accepted_before);
+
+    // A surviving site may have been missing blocks whose loss no operator has accepted. Its
+    // restart accepts no further loss, so that those blocks are still reported.
     let site_survives =
         survey.own_store().is_some() && survey.disks.iter().any(|disk| disk.is_in_site);
     if site_survives {
         return still_lost;
     }
-    still_lost.union(&below(restore.history.floor()))
+    still_lost.union(&blocks_below(restore.history.floor()))
 }
 
-/// Writes the files from which each owner makes its own validator, or an operator a registry.
+/// Writes the snapshot, the genesis, the registry's backup and the settings to a new directory.
+/// From these files each owner can create its own validator, or an operator a registry.
 pub(super) fn unpack(restore: &Restore<'_>, directory: &Path) -> anyhow::Result<()> {
-    let (inputs, files) = (Inputs::of(restore)?, restore.work.join("unpacked"));
+    let inputs = Inputs::of(restore)?;
+    let files = restore.work.join("unpacked");
     create_private_dir(&files)?;
+
     let sources = Readable::of_restart(restore, inputs.disk.as_deref())?;
     let oldest = restore.history.oldest_block();
     let chain = inputs.assemble(restore, &restore.work.join("chain"), &sources, oldest)?;
@@ -242,7 +261,8 @@ pub(super) fn unpack(restore: &Restore<'_>, directory: &Path) -> anyhow::Result<
     copy_text(&inputs.genesis, &files.join(GENESIS))?;
 
     if let Some(refusal) = restore.plan.refusal {
-        // Without the registry's backup, the files lack the key that would sign a restart.
+        // This chain must not be restarted, so leave out the registry's backup, which has the key
+        // that could sign a restart.
         fs::rename(&files, directory).at("rename to", directory)?;
         output::note(&format!(
             "warning: {refusal}. So {} has only the snapshot and the genesis, from which you can export the state to a new chain \
@@ -254,14 +274,14 @@ pub(super) fn unpack(restore: &Restore<'_>, directory: &Path) -> anyhow::Result<
 
     if let Some(backup) = restore.survey.registry_backup() {
         write_atomic(&files.join(REGISTRY), &backup.encrypted)?;
-        backup
-            .contents
-            .settings
-            .iter()
-            .try_for_each(|saved| settings::write(saved, &files.join("settings")))?;
+        if let Some(saved) = &backup.contents.settings {
+            settings::write(saved, &files.join("settings"))?;
+        }
     }
     fs::rename(&files, directory).at("rename to", directory)?;
-    // The chain may well run: these files also bring back a registry alone. `snapshot restart sign` looks for its nodes.
+
+    // The old chain may still run, since these files also serve to restore only a registry. Suggest
+    // its nodes' addresses, so that `snapshot restart sign` can check that they are off.
     let addresses = restore.known_addresses();
     let old_nodes = addresses
         .iter()

@@ -1,4 +1,7 @@
-//! Continues a chain on its surviving validators. The registry judges each step, as it does for `recover` and `take-over`.
+//! Continues a chain on its surviving validators.
+//!
+//! A lost registry is restored from the backup. A takeover or forced recovery is then requested
+//! from the registry, which checks the request as it does for `recover` and `take-over`.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -37,36 +40,33 @@ use crate::{
     },
 };
 
-const POLL: Duration = Duration::from_millis(500);
-/// Refusals are usual for this long, while the validators start.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// For this long the registry's refusals are not shown: they are normal while the validators start.
 const QUIET_PERIOD: Duration = Duration::from_secs(15);
-/// Refusals that waiting does not end.
-const FINAL: [&str; 2] = ["not_approved", "not_appointed"];
+/// Codes of the registry's refusals that no retry can overcome.
+const PERMANENT_REFUSALS: [&str; 2] = ["not_approved", "not_appointed"];
 
 /// Checks, before anything is stopped, that a lost registry can be restored and runs nowhere.
 pub(super) async fn check_registry(restore: &Restore<'_>) -> anyhow::Result<()> {
     let backup = restore.survey.backup.as_ref();
-    let (backup, saved) = backup.zip(restore.survey.registry_backup()).context("the registry is lost; name a backup as SOURCE. With only the authority key, see `axolotl registry adopt`")?;
-    if let Some(key) = saved
-        .contents
-        .store
-        .authority
-        .filter(|_| backup.spec.authorities.offline_keys.is_some())
-    {
-        let generation = saved
-            .contents
+    let (backup, registry_backup) = backup.zip(restore.survey.registry_backup()).context("the registry is lost; name a backup as SOURCE. With only the authority key, see `axolotl registry adopt`")?;
+    let saved = &registry_backup.contents;
+
+    let has_offline_keys = backup.spec.authorities.offline_keys.is_some();
+    if has_offline_keys && let Some(key) = saved.store.authority {
+        // The new appointment must outrank those that the chain and the backup know.
+        let saved_generation = saved
             .appointment
-            .iter()
-            .map(|known| known.generation)
-            .fold(restore.plan.end.generation, u64::max)
-            + 1;
+            .as_ref()
+            .map_or(0, |known| known.generation);
+        let generation = restore.plan.end.generation.max(saved_generation) + 1;
         ensure!(
             restore.args.appointment.is_some(),
             "a takeover needs an appointment by the offline keys. Their holders each run:\n  axolotl authority appoint {key} \
              --generation {generation} --genesis genesis.json --key KEY --file appointment.json\nThen add --appointment appointment.json"
         );
     }
-    if let (Some(file), Some(key)) = (&restore.args.appointment, saved.contents.store.authority) {
+    if let (Some(file), Some(key)) = (&restore.args.appointment, saved.store.authority) {
         check_authority(
             &backup.spec,
             restore.plan.end.ownership.as_ref(),
@@ -80,20 +80,25 @@ pub(super) async fn check_registry(restore: &Restore<'_>) -> anyhow::Result<()> 
             )
         })?;
     }
+
+    // Fail now if `AUTHORITY_COMMAND` is set and does not work.
     probe_authority_command(&restore.startup).await?;
+
     for url in &restore.args.old_node {
         if let Some(sign) = old_site::sign_of_life(restore.plan.end.genesis, url, true).await? {
             bail!("the old site is not off: {sign}");
         }
     }
-    // The site's own restored registry may be archiving.
+
+    // If the site has a registry from an earlier restore, that registry may be writing to the
+    // archive. A growing archive then does not show that the old site runs.
     match restore.survey.registry {
         Some(_) => Ok(()),
         None => restore.ensure_archive_is_still().await,
     }
 }
 
-/// Stages the registry of the backup.
+/// Stages a registry's data directory from the registry's backup.
 pub(super) fn stage_registry(restore: &Restore<'_>, staging: &Staging) -> anyhow::Result<()> {
     let backup = restore
         .survey
@@ -104,10 +109,13 @@ pub(super) fn stage_registry(restore: &Restore<'_>, staging: &Staging) -> anyhow
         .registry
         .as_ref()
         .context("a snapshot has no registry")?;
-    let (directory, saved) = (staging.registry(), &registry.contents);
+    let saved = &registry.contents;
+
+    let directory = staging.registry();
     staging.remove()?;
     create_private_dir(&directory)?;
-    let named = restore
+
+    let named_appointment = restore
         .args
         .appointment
         .as_deref()
@@ -115,10 +123,12 @@ pub(super) fn stage_registry(restore: &Restore<'_>, staging: &Staging) -> anyhow
         .transpose()?;
     let contents = Contents {
         made_ms: saved.made_ms,
-        appointment: named.or_else(|| saved.appointment.clone()),
+        appointment: named_appointment.or_else(|| saved.appointment.clone()),
         store: saved.store.clone(),
         settings: None,
     };
+
+    // The registry keeps a large genesis in files beside its store.
     if is_large(&backup.genesis) {
         copy_text(&backup.genesis, &directory.join(GENESIS_FILE))?;
         if let Some(summary) = genesis_of(&backup.genesis)?.0.summary() {
@@ -128,73 +138,75 @@ pub(super) fn stage_registry(restore: &Restore<'_>, staging: &Staging) -> anyhow
             )?;
         }
     }
-    let (file, password) = (
-        key_path(&restore.startup, staging)?,
-        key_password(&restore.startup)?,
-    );
+
+    let key_file = key_path(&restore.startup, staging)?;
+    let password = key_password(&restore.startup)?;
     install(
         &directory,
-        &file,
+        &key_file,
         registry.key.as_ref(),
         password.as_deref().map(String::as_str),
         &contents,
     )
 }
 
-/// The decision that the operator has consented to, and that the registry will wait for.
+/// A takeover or forced recovery that the operator has consented to. The restored registry waits
+/// for this decision before it continues the chain.
 pub(super) struct Decision {
+    /// `true` for a forced recovery, and `false` for a takeover.
     accepts_loss: bool,
+    /// The offline keys' approvals of a forced recovery.
     approvals: Vec<Approval>,
     /// Peer ids of the validators that must take part, with the heights of their disks.
     survivors: Vec<(String, Height)>,
 }
 
 impl Decision {
+    /// Returns the decision that the plan needs, if it needs one.
     pub(super) fn of(restore: &Restore<'_>) -> anyhow::Result<Option<Self>> {
-        let procedure = restore.plan.procedure;
-        let survivors = survivors(&restore.survey.disks, &restore.plan.end).into_iter();
-        let decision = Self {
-            accepts_loss: procedure == Procedure::ForcedRecovery,
-            approvals: restore
-                .args
-                .approvals
-                .as_deref()
-                .map(read_json)
-                .transpose()?
-                .unwrap_or_default(),
-            survivors: survivors
-                .map(|disk| {
-                    (
-                        disk.state.identity.public_key.peer_id(),
-                        disk.position().height,
-                    )
-                })
-                .collect(),
+        let approvals = match restore.args.approvals.as_deref() {
+            Some(file) => read_json(file)?,
+            None => Vec::new(),
         };
-        Ok(
-            matches!(procedure, Procedure::TakeOver | Procedure::ForcedRecovery)
-                .then_some(decision),
-        )
+        let survivors = survivors(&restore.survey.disks, &restore.plan.end)
+            .into_iter()
+            .map(|disk| {
+                let peer_id = disk.state.identity.public_key.peer_id();
+                (peer_id, disk.position().height)
+            })
+            .collect();
+
+        let procedure = restore.plan.procedure;
+        let needs_decision = matches!(procedure, Procedure::TakeOver | Procedure::ForcedRecovery);
+        Ok(needs_decision.then_some(Self {
+            accepts_loss: procedure == Procedure::ForcedRecovery,
+            approvals,
+            survivors,
+        }))
     }
 
-    /// Returns the request, once it is due.
-    fn request(&self, status: &StatusResponse) -> Option<RecoverRequest> {
+    /// Returns the request for the registry, if its status shows that it is ready for the decision.
+    fn request_if_ready(&self, status: &StatusResponse) -> Option<RecoverRequest> {
         let recovery = status.recovery.as_ref();
-        let is_waiting = recovery.is_some_and(|recovery| recovery.phase == RecoveryPhase::Waiting);
-        // A recovery without the highest survivor would lose more than the plan says.
-        let has_reported = |(peer, height): &(String, Height)| {
+        let has_reported = |(peer_id, height): &(String, Height)| {
             status
                 .nodes
                 .values()
-                .any(|node| node.peer_id == *peer && node.height >= *height)
+                .any(|node| node.peer_id == *peer_id && node.height >= *height)
         };
-        let are_present =
-            recovery.is_some_and(|recovery| recovery.survivors >= self.survivors.len());
-        let is_due = match self.accepts_loss {
-            true => is_waiting && are_present && self.survivors.iter().all(has_reported),
-            false => needs_take_over(status),
+
+        let is_ready = if self.accepts_loss {
+            // Wait for every survivor. A recovery without the one that has the highest block would
+            // lose more blocks than the plan says.
+            recovery.is_some_and(|recovery| {
+                recovery.phase == RecoveryPhase::Waiting
+                    && recovery.survivors >= self.survivors.len()
+                    && self.survivors.iter().all(has_reported)
+            })
+        } else {
+            needs_take_over(status)
         };
-        is_due.then(|| RecoverRequest {
+        is_ready.then(|| RecoverRequest {
             epoch: recovery.map_or(status.epoch, |recovery| recovery.epoch),
             accept_data_loss: self.accepts_loss,
             take_over: !self.accepts_loss,
@@ -202,46 +214,51 @@ impl Decision {
         })
     }
 
-    /// Passes the decision to the starting registry, once. It ends only with a refusal that is final.
+    /// Submits the decision to the starting registry, and retries until the registry accepts it.
+    ///
+    /// Returns only if the registry refuses permanently. After success the future stays pending,
+    /// because the caller races it against the start of the chain.
     pub(super) async fn pass_on(
         &self,
-        up: &Startup,
+        startup: &Startup,
         sources: &Sources,
     ) -> anyhow::Result<Infallible> {
-        let (mut shown, started) = (None, Instant::now());
+        let started = Instant::now();
+        let mut last_shown_reason = None;
         loop {
-            sleep(POLL).await;
-            // Not cached: a registry that is starting has neither its socket nor its token yet.
-            let Some(registry) = &site::operator(up, sources) else {
+            sleep(POLL_INTERVAL).await;
+
+            // Create the client each time: a starting registry has no socket or token at first.
+            let Some(registry) = &site::operator(startup, sources) else {
                 continue;
             };
-            let Some(request) = registry
-                .status()
-                .await
-                .ok()
-                .and_then(|status| self.request(&status))
-            else {
+            let Ok(status) = registry.status().await else {
                 continue;
             };
-            match decide(registry, "/recover", Some(json!(request))).await {
+            let Some(request) = self.request_if_ready(&status) else {
+                continue;
+            };
+
+            let error = match decide(registry, "/recover", Some(json!(request))).await {
                 Ok(decision) => {
-                    up.note(&decision.message);
+                    startup.note(&decision.message);
                     return std::future::pending().await;
                 }
-                Err(error) => {
-                    let reason = error
-                        .downcast_ref::<RegistryRefusal>()
-                        .and_then(|refusal| refusal.reason.clone());
-                    if reason
-                        .as_deref()
-                        .is_some_and(|reason| FINAL.contains(&reason))
-                    {
-                        return Err(error);
-                    } else if reason != shown && started.elapsed() >= QUIET_PERIOD {
-                        up.note(&format!("  waiting: {error}"));
-                        shown = reason;
-                    }
-                }
+                Err(error) => error,
+            };
+
+            let reason = error
+                .downcast_ref::<RegistryRefusal>()
+                .and_then(|refusal| refusal.reason.clone());
+            let is_permanent = reason
+                .as_deref()
+                .is_some_and(|reason| PERMANENT_REFUSALS.contains(&reason));
+            if is_permanent {
+                return Err(error);
+            }
+            if reason != last_shown_reason && started.elapsed() >= QUIET_PERIOD {
+                startup.note(&format!("  waiting: {error}"));
+                last_shown_reason = reason;
             }
         }
     }

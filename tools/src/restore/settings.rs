@@ -1,6 +1,11 @@
-//! Brings back the settings of a backup as a settings file, with the files that it names beside it.
+//! Restores the saved settings of a backup as a settings file. The files that the settings name,
+//! such as tokens and certificates, are written beside it.
 //!
-//! Each saved value goes into its role's table, so that it reaches the roles that had it and no others.
+//! Each saved value goes into its role's table, so that it reaches the roles that had it and no
+//! others.
+//!
+//! Before the operator consents, a restore makes a *trial*: it writes the settings to a temporary
+//! directory, in order to check them and to read the disks with them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,8 +30,9 @@ use crate::{
 /// The settings file in [`RESTORED`].
 const FILE: &str = "axolotl.toml";
 
-/// Settings that only form a new chain. `GENESIS_HASH` is none: it pins the restored chain too.
-const FORMING: [&str; 7] = [
+/// Settings that only matter when a new chain is formed. `GENESIS_HASH` is not among them, because
+/// it also pins the restored chain.
+const NEW_CHAIN_SETTINGS: [&str; 7] = [
     "EMPTY_BLOCK_INTERVAL",
     "GENESIS_FILE",
     "GENESIS_NODES",
@@ -36,7 +42,7 @@ const FORMING: [&str; 7] = [
     "STANDARD_CONTRACTS",
 ];
 /// Settings that describe the lost site, or that the caller has chosen for the new one.
-const OF_OLD_SITE: [&str; 12] = [
+const SITE_SPECIFIC_SETTINGS: [&str; 12] = [
     "AUTHORITY_KEY_FILE",
     "AXOLOTL_HOME",
     "AXOLOTL_PREFIX",
@@ -50,8 +56,8 @@ const OF_OLD_SITE: [&str; 12] = [
     "TRUSTED_BLOCK",
     "ZONE",
 ];
-/// What a chain must not lose unnoticed, besides its security settings.
-const ESSENTIAL: [&str; 7] = [
+/// Settings that a chain must not lose unnoticed, besides its security settings.
+const ESSENTIAL_SETTINGS: [&str; 7] = [
     "ADDRESS_INDEX",
     "ALLOW_PEERS",
     "DATA_BUDGET",
@@ -60,8 +66,8 @@ const ESSENTIAL: [&str; 7] = [
     "SPARE_NODES",
     "STATE_HISTORY",
 ];
-/// Security settings without which a chain under Helm is no more open.
-const DISPENSABLE: [&str; 6] = [
+/// Security settings whose absence does not weaken the protection of a chain under Helm.
+const DISPENSABLE_SECURITY_SETTINGS: [&str; 6] = [
     "ADMIN_TOKEN_FILE",
     "AUTHORITY_KEY_FILE",
     "BACKUP_CREDENTIALS_FILE",
@@ -70,12 +76,15 @@ const DISPENSABLE: [&str; 6] = [
     "TLS_PORT",
 ];
 
-/// Adds the saved settings to the sources, through a file below `parent`: the site's directory, or another one for a trial.
-/// What the sources give wins,
-/// unless it names a file that is gone. `backup_url` replaces a saved `BACKUP_URL`.
+/// Merges the saved settings with the user's into a settings file below `parent`, and makes
+/// `sources` use that file. `parent` is the site's directory, or a temporary one for a trial.
+///
+/// A value in `sources` takes precedence over the saved one, unless it names a file that is gone.
+/// `backup_url` replaces a saved `BACKUP_URL`. Nothing is written if the backup adds nothing.
 ///
 /// # Errors
-/// When neither the backup nor the user has a file, or a security setting is unknown. Nothing is changed then.
+/// When neither the backup nor the user has a file that a setting names, or when this release does
+/// not know a saved security setting. Nothing is changed then.
 pub(super) fn apply(
     saved: &SavedSettings,
     site: &SiteArgs,
@@ -84,76 +93,93 @@ pub(super) fn apply(
     sources: &mut Sources,
 ) -> anyhow::Result<()> {
     report(&sources.unknown_keys(), Vec::new())?;
-    let (home, own) = (site.home()?, site.directory()?.join(RESTORED).join(FILE));
+
+    let home = site.home()?;
+    let site_file = site.directory()?.join(RESTORED).join(FILE);
     let directory = parent.join(RESTORED);
     let file = directory.join(FILE);
-    let locate = |setting: &SavedSetting, text: &str| {
-        // As `up` does: a relative file is in the home, or else in the caller's directory.
-        let path = match home.join(text) {
-            _ if !sources.is_path(&setting.name, text) || setting.name == "AUTHORITY_COMMAND" => {
-                return text.to_owned();
-            }
-            path if setting.is_file && path.exists() => path,
-            path => absolute(text).unwrap_or(path),
+    let is_trial = file != site_file;
+
+    // Paths must be absolute, because the settings file is in another directory. As for `up`, a
+    // relative file is looked for in the home, and then in the caller's working directory.
+    let resolve_path = |setting: &SavedSetting, text: &str| {
+        if !sources.is_path(&setting.name, text) || setting.name == "AUTHORITY_COMMAND" {
+            return text.to_owned();
+        }
+        let in_home = home.join(text);
+        let path = if setting.is_file && in_home.exists() {
+            in_home
+        } else {
+            absolute(text).unwrap_or(in_home)
         };
         path.to_string_lossy().into_owned()
     };
-    let mut draft = Draft {
+
+    let mut draft = SettingsDraft {
         entries: sources.portable_entries(),
-        ..Draft::default()
+        ..SettingsDraft::default()
     };
-    let (mut gone, mut adds) = (Vec::new(), false);
-    for setting in applicable(saved, site, sources, file != own)? {
-        let url = backup_url.filter(|_| setting.name == "BACKUP_URL");
-        // An earlier restore's source is not the user's choice for this one.
+    let mut values_without_file = Vec::new();
+    let mut uses_backup = false;
+    for setting in applicable_settings(saved, site, sources, is_trial)? {
+        let new_url = backup_url.filter(|_| setting.name == "BACKUP_URL");
+
+        // A `BACKUP_URL` in the site's restored settings was the source of an earlier restore. It
+        // does not count as the user's choice for this one.
         let is_outdated = |value: &Value| {
-            url.is_some() && matches!(&value.source, Source::File { path, .. } if *path == own)
+            new_url.is_some()
+                && matches!(&value.source, Source::File { path, .. } if *path == site_file)
         };
-        if let Some(value) = given(saved, setting, sources).filter(|value| !is_outdated(value)) {
-            let text = locate(setting, &value.text);
+        let from_user = user_value(saved, setting, sources).filter(|value| !is_outdated(value));
+        if let Some(value) = from_user {
+            let text = resolve_path(setting, &value.text);
             if !setting.is_file || is_lasting_file(Path::new(&text)) {
-                // A later start may lack the flag or variable.
+                // Write the user's value down too: a later start may lack the flag or variable.
                 draft.set(setting, text);
                 continue;
             }
-            gone.push((setting.name.as_str(), value));
+            values_without_file.push((setting.name.as_str(), value));
         }
-        adds = true;
-        match url {
-            Some(url) => draft.set(setting, locate(setting, url)),
+
+        uses_backup = true;
+        match new_url {
+            Some(url) => draft.set(setting, resolve_path(setting, url)),
             None => draft.restore(saved, setting),
         }
     }
+
     ensure!(
-        draft.missing.is_empty(),
+        draft.missing_files.is_empty(),
         Usage(format!(
             "the backup could not read these files of the chain:\n  {}\nSet each to a file, as a variable or with --config, and repeat this command",
-            draft.missing.join("\n  ")
+            draft.missing_files.join("\n  ")
         ))
     );
-    if !adds {
+    if !uses_backup {
         return Ok(());
     }
-    let mut warned = BTreeSet::new();
-    for (name, value) in gone {
-        if file == own && warned.insert(value.text.clone()) {
+
+    let mut warned_paths = BTreeSet::new();
+    for (name, value) in values_without_file {
+        if !is_trial && warned_paths.insert(value.text.clone()) {
             output::note(&format!(
                 "warning: {name}={} is gone, or no regular file; using the backup's copy",
                 value.text
             ));
         }
-        withdraw(name, &value.source, sources, &mut draft);
+        remove_override(name, &value.source, sources, &mut draft);
     }
+
     fs::create_dir_all(parent).with_context(|| parent.display().to_string())?;
     draft.write(&directory)?;
-    if let Some(given) = sources
-        .config
-        .as_ref()
-        .filter(|given| file == own && given.path != file)
+
+    if !is_trial
+        && let Some(user_file) = &sources.config
+        && user_file.path != file
     {
         output::note(&format!(
             "warning: {} lacks settings or files of the backup; the chain now uses {}, which has both",
-            given.path.display(),
+            user_file.path.display(),
             file.display()
         ));
     }
@@ -161,7 +187,8 @@ pub(super) fn apply(
     Ok(())
 }
 
-/// Returns the site's file of restored settings. Where the backup has added none, it first writes the caller's own to it.
+/// Returns the path of the site's restored settings file. If `sources` do not use that file,
+/// because the backup added nothing, the entries of the user's settings file are written to it.
 ///
 /// # Errors
 /// When the file cannot be written.
@@ -169,27 +196,28 @@ pub(super) fn file_of(site: &SiteArgs, sources: &Sources) -> anyhow::Result<Path
     let directory = site.directory()?.join(RESTORED);
     let file = directory.join(FILE);
     if sources.config.as_ref().is_none_or(|used| used.path != file) {
-        let draft = Draft {
+        let draft = SettingsDraft {
             entries: sources.portable_entries(),
-            ..Draft::default()
+            ..SettingsDraft::default()
         };
         draft.write(&directory)?;
     }
     Ok(file)
 }
 
-/// Writes the saved settings and their files into a directory that can be copied to other machines.
+/// Writes the saved settings and their files to a directory that can be copied to other machines.
 ///
 /// # Errors
 /// When the directory cannot be written.
 pub(super) fn write(saved: &SavedSettings, directory: &Path) -> anyhow::Result<()> {
-    let mut draft = Draft::default();
+    let mut draft = SettingsDraft::default();
     for setting in saved.all() {
-        if !FORMING.contains(&setting.name.as_str()) {
+        if !NEW_CHAIN_SETTINGS.contains(&setting.name.as_str()) {
             draft.restore(saved, setting);
         }
     }
-    for missing in &draft.missing {
+
+    for missing in &draft.missing_files {
         output::note(&format!(
             "warning: the backup could not read {missing}; supply the file that {FILE} names for it"
         ));
@@ -197,53 +225,66 @@ pub(super) fn write(saved: &SavedSettings, directory: &Path) -> anyhow::Result<(
     draft.write(directory)
 }
 
-/// Returns the names of the saved security, spare and history settings that these sources lack, or leave at their defaults.
+/// Returns the names of the security, spare and history settings that the chain had, and that
+/// `sources` omit or leave at their defaults.
 pub(super) fn lacking(saved: &SavedSettings, sources: &Sources) -> Vec<String> {
-    let lacking = saved.all().iter().filter(|setting| {
+    let mut names = BTreeSet::new();
+    for setting in saved.all() {
         let name = setting.name.as_str();
-        let now = plan::given(sources, setting.role).remove(name);
-        (setting.is_security || ESSENTIAL.contains(&name))
-            && !DISPENSABLE.contains(&name)
-            && !is_default(setting, &setting.value, sources)
-            && now.is_none_or(|now| is_default(setting, &now.text, sources))
-    });
-    let names: BTreeSet<String> = lacking.map(|setting| setting.name.clone()).collect();
+        let is_required = (setting.is_security || ESSENTIAL_SETTINGS.contains(&name))
+            && !DISPENSABLE_SECURITY_SETTINGS.contains(&name);
+        if !is_required || is_default(setting, &setting.value, sources) {
+            continue;
+        }
+
+        let current = plan::given(sources, setting.role).remove(name);
+        if current.is_none_or(|current| is_default(setting, &current.text, sources)) {
+            names.insert(setting.name.clone());
+        }
+    }
     names.into_iter().collect()
 }
 
+/// Returns whether `value` is the default of a setting.
 fn is_default(setting: &SavedSetting, value: &str, sources: &Sources) -> bool {
-    // The registry has the gateway's port too, but declares no default for it.
+    // Look at the launcher's defaults too: the registry reads the gateway's port, but only the
+    // launcher declares a default for it.
     let roles = [setting.role, Role::Launcher].into_iter();
     let mut declared = roles.flat_map(|role| sources.catalogue.of(role));
     declared.any(|(name, default)| name == setting.name && default == Some(value.trim()))
 }
 
-/// Returns the saved settings that this site needs, and in a trial warns of protection that it cannot have.
-fn applicable<'a>(
+/// Returns the saved settings that apply to this site. With `should_warn`, warns of those that
+/// cannot be restored.
+fn applicable_settings<'a>(
     saved: &'a SavedSettings,
     site: &SiteArgs,
     sources: &Sources,
-    warns: bool,
+    should_warn: bool,
 ) -> anyhow::Result<Vec<&'a SavedSetting>> {
     let catalogue = &sources.catalogue;
-    let has_ports = site.ports(sources).is_some();
-    let has_spares = !site.docker
+    let remembers_ports = site.ports(sources).is_some();
+    let remembers_spares = !site.docker
         && site
             .home()?
             .description()
             .is_some_and(|known| known.spares.is_some());
-    let mut kept = Vec::new();
+
+    let mut applicable = Vec::new();
     for setting in saved.all() {
-        let (role, name) = (setting.role, setting.name.as_str());
-        let is_needless = match name {
-            // A site remembers these by itself, and a file would outrank that.
+        let role = setting.role;
+        let name = setting.name.as_str();
+        let is_skipped = match name {
+            // A site remembers its ports and spares by itself, and a value in the settings file
+            // would override what it remembers.
             "GATEWAY_PORT" | "REGISTRY_PORT" => {
-                has_ports || is_default(setting, &setting.value, sources)
+                remembers_ports || is_default(setting, &setting.value, sources)
             }
-            "SPARE_NODES" => has_spares || is_default(setting, &setting.value, sources),
-            // The dashboard and `status --check` would ask the old site's gateway.
-            "GATEWAY_URL" if given(saved, setting, sources).is_none() => {
-                if warns {
+            "SPARE_NODES" => remembers_spares || is_default(setting, &setting.value, sources),
+            // With the saved URL, the dashboard and `status --check` would query the old site's
+            // gateway.
+            "GATEWAY_URL" if user_value(saved, setting, sources).is_none() => {
+                if should_warn {
                     output::note(&format!(
                         "warning: {name}={} is not restored; set it again if that address will lead to this site",
                         setting.value
@@ -251,80 +292,85 @@ fn applicable<'a>(
                 }
                 true
             }
-            _ => FORMING.contains(&name) || OF_OLD_SITE.contains(&name),
+            _ => NEW_CHAIN_SETTINGS.contains(&name) || SITE_SPECIFIC_SETTINGS.contains(&name),
         };
-        if is_needless {
+        if is_skipped {
             continue;
         }
+
         if !catalogue.has(role, name) {
             ensure!(
                 !setting.is_security,
                 "the chain was protected by {name}, which this release lacks; restore it with the release that made the backup"
             );
-            if warns {
+            if should_warn {
                 output::note(&format!(
                     "warning: the {role} had {name}, which this release lacks"
                 ));
             }
         } else if !site.launcher().decides(catalogue, role, name) {
-            kept.push(setting);
-        } else if warns && setting.is_security {
+            applicable.push(setting);
+        } else if should_warn && setting.is_security {
             output::note(&format!(
                 "warning: the {role} had {name}, which `axolotl up` cannot apply here; see docs/settings.md"
             ));
         }
     }
-    Ok(kept)
+    Ok(applicable)
 }
 
 /// Returns the value that the user gives in place of a saved one.
-fn given(saved: &SavedSettings, setting: &SavedSetting, sources: &Sources) -> Option<Value> {
+fn user_value(saved: &SavedSettings, setting: &SavedSetting, sources: &Sources) -> Option<Value> {
     let value = plan::given(sources, setting.role).remove(&setting.name)?;
-    let counts = match value.source {
-        // The nodes' token does not replace one that the gateway had for itself.
+    let overrides_saved = match value.source {
+        // A value that follows from another setting counts only if the two were equal in the backup
+        // too. For example, the nodes' token must not replace a separate token of the gateway.
         Source::Implied(origin) => saved
             .all()
             .iter()
             .any(|other| other.name == origin && other.value == setting.value),
         _ => !value.text.is_empty(),
     };
-    counts.then_some(value)
+    overrides_saved.then_some(value)
 }
 
-/// Removes a value that would outrank the restored one.
-fn withdraw(name: &str, source: &Source, sources: &mut Sources, draft: &mut Draft) {
-    const LIST: &str = "NODE_ENV";
+/// Removes the user's value of a setting, which would take precedence over the restored one.
+fn remove_override(name: &str, source: &Source, sources: &mut Sources, draft: &mut SettingsDraft) {
+    const NODE_ENV: &str = "NODE_ENV";
     if *source != Source::NodeEnv {
         sources.unset(name);
         return;
     }
-    let without = |list: &str| {
+
+    // The value is an entry of the list in `NODE_ENV`, whose other entries must stay.
+    let without_setting = |list: &str| {
         let entries = node_env::parse(list).unwrap_or_default();
         let others = entries.iter().filter(|(other, _)| other != name);
         node_env::join(others.map(|(name, value)| (name.as_str(), value.as_str())))
     };
-    if let Some(list) = sources.get(Role::Registry, LIST) {
-        sources.set(LIST, without(&list.text));
+    if let Some(list) = sources.get(Role::Registry, NODE_ENV) {
+        sources.set(NODE_ENV, without_setting(&list.text));
     }
     for ((_, key), list) in &mut draft.entries {
-        if key == LIST {
-            *list = without(list);
+        if key == NODE_ENV {
+            *list = without_setting(list);
         }
     }
 }
 
 /// A settings file and the files beside it, before they are written.
 #[derive(Default)]
-struct Draft {
-    /// Values by table and name.
+struct SettingsDraft {
+    /// Values by table and name. The table is a role's, or `None` for the top level of the file.
     entries: BTreeMap<(Option<Role>, String), String>,
     /// Contents by file name.
     files: BTreeMap<String, Zeroizing<Vec<u8>>>,
     /// The settings whose files the backup lacks, one line each.
-    missing: Vec<String>,
+    missing_files: Vec<String>,
 }
 
-impl Draft {
+impl SettingsDraft {
+    /// Sets a value in the table of the setting's role, or at the top level if that is no service.
     fn set(&mut self, setting: &SavedSetting, value: String) {
         let table = Some(setting.role).filter(|role| Role::SERVICES.contains(role));
         self.entries.insert((table, setting.name.clone()), value);
@@ -336,17 +382,19 @@ impl Draft {
             self.set(setting, setting.value.clone());
             return;
         }
-        // Settings that shared a file share its copy: Compose needs that, and so does rotating a token.
-        let last = saved
+
+        // Settings that shared a file must share its copy, both for Compose and so that a token can
+        // be rotated in one file. The copy is named after the last of those settings.
+        let last_sharer = saved
             .all()
             .iter()
             .rfind(|other| other.is_file && other.value == setting.value)
             .unwrap_or(setting);
-        let name = format!("{}.{}", last.role, key_of(&last.name));
+        let name = format!("{}.{}", last_sharer.role, key_of(&last_sharer.name));
         if let Some(content) = saved.content(setting) {
             self.files.insert(name.clone(), Zeroizing::new(content));
         } else {
-            self.missing.push(format!(
+            self.missing_files.push(format!(
                 "[{}] {}={}",
                 setting.role, setting.name, setting.value
             ));
@@ -354,24 +402,26 @@ impl Draft {
         self.set(setting, name);
     }
 
-    /// Writes everything, the settings file last.
+    /// Writes the files, and then the settings file that names them.
     fn write(&self, directory: &Path) -> anyhow::Result<()> {
         create_private_dir(directory)?;
         for (name, content) in &self.files {
             write_atomic(&directory.join(name), content)?;
         }
+
         let mut text =
             "# Written by `axolotl restore`. Relative paths start at this file's directory.\n"
                 .to_owned();
-        let mut current = None;
+        let mut current_table = None;
         for ((table, name), value) in &self.entries {
             if let Some(role) = table
-                && current != *table
+                && current_table != *table
             {
                 text.push_str(&format!("\n[{role}]\n"));
-                current = *table;
+                current_table = *table;
             }
-            // A JSON string is a TOML string, but for this character.
+
+            // A JSON string is a valid TOML string, except that TOML requires DEL to be escaped.
             let value = serde_json::to_string(value)?.replace('\u{7f}', "\\u007f");
             text.push_str(&format!("{} = {value}\n", key_of(name)));
         }
@@ -379,7 +429,8 @@ impl Draft {
     }
 }
 
-/// Returns a setting's key, which is safe as a file name whatever the backup holds.
+/// Returns a setting's key in the settings file. The key is also safe to use in a file name,
+/// whatever characters the name in the backup has.
 fn key_of(name: &str) -> String {
     name.to_lowercase()
         .replace(|c: char| !c.is_ascii_alphanumeric(), "_")

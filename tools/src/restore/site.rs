@@ -1,4 +1,4 @@
-//! The place that a restore looks at and fills: a home of processes, or Docker's volumes.
+//! The site that a restore inspects and fills: a home with local processes, or Docker volumes.
 
 use std::path::{Path, PathBuf};
 
@@ -24,15 +24,17 @@ pub(super) enum Site {
 }
 
 impl Site {
+    /// Opens and locks the site. With `is_read_only`, a home is opened even if its lock is taken.
     pub(super) fn open(
-        args: &Startup,
+        startup: &Startup,
         sources: &Sources,
         is_read_only: bool,
     ) -> anyhow::Result<Self> {
-        if args.site.docker {
-            return Volumes::open(args, sources).map(Self::Docker);
+        if startup.site.docker {
+            return Volumes::open(startup, sources).map(Self::Docker);
         }
-        let home = args.site.home()?;
+
+        let home = startup.site.home()?;
         home.check_owner()?;
         home.check_readable()?;
         let _lock = if is_read_only {
@@ -50,21 +52,22 @@ impl Site {
         }
     }
 
-    /// Returns the nodes that hold a chain, by their labels.
+    /// Inspects the disk of each node that holds a chain, and returns the results by node label.
     pub(super) async fn disks(
         &self,
-        args: &Startup,
+        startup: &Startup,
     ) -> anyhow::Result<Vec<(String, anyhow::Result<DiskState>)>> {
         let home = match self {
             Self::Processes { home, .. } => home,
             Self::Docker(volumes) => return volumes.disks(),
         };
+
         let mut disks = Vec::new();
         for label in home.nodes_with_chain() {
             let path = home.join(&format!("nodes/{label}/data"));
             disks.push((
                 label.to_string(),
-                disk::inspect(&path, &node_password(args)).await,
+                disk::inspect(&path, &node_password(startup)).await,
             ));
         }
         Ok(disks)
@@ -86,7 +89,7 @@ impl Site {
         }
     }
 
-    /// Returns the most validators with which it can start.
+    /// Returns the largest number of validators with which the site can start.
     pub(super) fn max_validators(&self) -> usize {
         match self {
             Self::Processes { .. } => usize::MAX,
@@ -94,7 +97,7 @@ impl Site {
         }
     }
 
-    /// Stops whatever still runs.
+    /// Stops the processes or containers of the site that still run.
     pub(super) async fn stop(&self) -> anyhow::Result<()> {
         match self {
             Self::Processes { home, .. } => stop::stop(home, true).await.map(drop),
@@ -102,35 +105,41 @@ impl Site {
         }
     }
 
-    /// Checks that the stopped site can be started again.
-    pub(super) fn check_ports(&self, args: &Startup) -> anyhow::Result<()> {
-        let mut roles = Role::SERVICES.into_iter().filter(|_| self.home().is_some());
-        roles.try_for_each(|role| services::check_port(args, role))
+    /// Checks that the ports of a stopped home's services are free. Checks nothing under Docker.
+    pub(super) fn check_ports(&self, startup: &Startup) -> anyhow::Result<()> {
+        if self.home().is_some() {
+            for role in Role::SERVICES {
+                services::check_port(startup, role)?;
+            }
+        }
+        Ok(())
     }
 
-    /// Replaces the site's data by what is staged and ready, keeps the old data, and removes the staging directory.
+    /// Replaces the site's data by the staged data, which must be marked as ready. Keeps the old
+    /// data, and removes the staging directory.
     pub(super) fn publish(
         &self,
         staging: &Staging,
-        args: &Startup,
+        startup: &Startup,
         sources: &Sources,
     ) -> anyhow::Result<()> {
         match self {
-            Self::Processes { home, .. } => staging.publish(home, args),
-            Self::Docker(volumes) => volumes.publish(staging, args, sources),
+            Self::Processes { home, .. } => staging.publish(home, startup),
+            Self::Docker(volumes) => volumes.publish(staging, startup, sources),
         }
     }
 }
 
-/// Returns a client of a site's registry, if that runs. It takes no lock.
-pub(super) fn operator(args: &Startup, sources: &Sources) -> Option<RegistryClient> {
-    let chain = match args.site.docker {
-        true => LocalChain::containers(Some(&crate::local::docker::network(sources)))
-            .ok()?
-            .pop()?,
-        false => LocalChain::in_data_dir(
-            &members::find(&args.site.home().ok()?, Role::Registry)?.directory,
-        ),
+/// Returns an operator's client of the site's registry, if the registry runs. Does not lock the
+/// site.
+pub(super) fn operator(startup: &Startup, sources: &Sources) -> Option<RegistryClient> {
+    let chain = if startup.site.docker {
+        let network = crate::local::docker::network(sources);
+        LocalChain::containers(Some(&network)).ok()?.pop()?
+    } else {
+        let home = startup.site.home().ok()?;
+        let registry = members::find(&home, Role::Registry)?;
+        LocalChain::in_data_dir(&registry.directory)
     };
     chain.operator().ok()
 }

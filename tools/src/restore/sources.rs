@@ -1,7 +1,8 @@
 //! Finds the older blocks of a planned chain in everything that survives.
 //!
-//! One disk or backup gives a restart its state, but every one of them feeds its history. A source
-//! that was left out could hold a last copy, and the operator would delete it after the restore.
+//! A restart takes its state from one disk or backup, but its history from all of them. Each is a
+//! *source*. A source that was left out could hold the only copy of a block, and the operator would
+//! delete it after the restore.
 
 use std::{
     path::{Path, PathBuf},
@@ -25,15 +26,14 @@ use crate::{backup::single::Single, snapshot::genesis_of};
 #[derive(Clone)]
 pub(super) enum Location {
     /// The data of one of the site's nodes.
-    SiteDisk {
-        label: String,
-    },
+    SiteDisk { label: String },
     /// A data directory outside the site.
     Directory(PathBuf),
+    /// A snapshot file, with the specification of the chain that is needed to read it.
     Snapshot(PathBuf, Arc<ChainSpec>),
     /// The archive that the command restores.
     SourceArchive,
-    /// The archive of `BACKUP_URL`, where that is another one.
+    /// The archive of `BACKUP_URL`, if it differs from the one that the command restores.
     DestinationArchive,
 }
 
@@ -54,19 +54,22 @@ impl Location {
 pub(super) struct Source {
     pub(super) location: Location,
     pub(super) blocks: BlockRanges,
-    /// Whether it only repeats what the sources before it have. It still makes up for their damage.
+    /// Whether the more trusted sources have all of its blocks. It is still useful if one of those
+    /// turns out to be damaged.
     pub(super) is_redundant: bool,
 }
 
-/// The blocks up to a plan's last one, and who holds them.
+/// The sources of all blocks up to a plan's last one.
 pub(super) struct HistorySources {
-    /// The most trusted first.
+    /// The sources, the most trusted first.
     pub(super) sources: Vec<Source>,
     /// Blocks that an archive should have, but whose packs are gone.
     lost_packs: BlockRanges,
+    /// The timelines that lead to the plan's last block.
     line: Timelines,
-    /// The chain's first block, and the plan's last.
+    /// The chain's first block.
     first: Height,
+    /// The plan's last block.
     end: Height,
 }
 
@@ -81,7 +84,8 @@ impl HistorySources {
             end: plan.end.height,
         };
 
-        // Backups come before the other disks, because a disk may have forked unnoticed.
+        // The disk with the restart's state comes first. Backups come before the other disks,
+        // because a disk may have forked unnoticed.
         let state_disk = plan.state_disk();
         if let Some(disk) = state_disk {
             history.add_disk(disk);
@@ -105,8 +109,8 @@ impl HistorySources {
             }
         }
 
-        // Nobody knows where a forked disk left the chain, so it only adds what no other source has.
-        // The nodes refuse a block of the wrong branch.
+        // The height at which a forked disk left the chain is unknown, so such a disk only supplies
+        // blocks that no other source has. That is safe: nodes refuse a block of the wrong branch.
         for disk in &survey.forked {
             let missing = history.copies().missing(&history.shared_with_disk(disk));
             history.add(Location::of_disk(disk), &missing);
@@ -114,6 +118,7 @@ impl HistorySources {
         history
     }
 
+    /// Returns which blocks each source holds.
     fn copies(&self) -> Copies<&Location> {
         let sources = self.sources.iter();
         sources
@@ -121,6 +126,7 @@ impl HistorySources {
             .collect()
     }
 
+    /// Adds a source, unless none of its blocks is in the range of the planned chain.
     fn add(&mut self, location: Location, blocks: &BlockRanges) {
         let blocks = blocks.intersection(&BlockRanges::of(self.first, self.end));
         if blocks.is_empty() {
@@ -134,7 +140,7 @@ impl HistorySources {
         });
     }
 
-    /// Returns the planned chain's blocks in a copy that has all from `oldest` up to a position.
+    /// Returns the planned chain's blocks in a copy that holds `oldest` up to `position`.
     fn shared_with(&self, oldest: Height, position: &Position) -> BlockRanges {
         let held = BlockRanges::of(oldest, position.height);
         shared_blocks(&self.line, &position.timelines, &held)
@@ -148,24 +154,29 @@ impl HistorySources {
         self.add(Location::of_disk(disk), &self.shared_with_disk(disk));
     }
 
-    fn add_backup(&mut self, backup: &Backup, archive: Location) {
+    /// Adds a backup. `archive_location` applies unless the backup is a snapshot file.
+    fn add_backup(&mut self, backup: &Backup, archive_location: Location) {
         let location = match backup.snapshot() {
             Some(path) => Location::Snapshot(path.to_owned(), Arc::clone(&backup.spec)),
-            None => archive,
+            None => archive_location,
         };
         self.add(location, &backup.history(&self.line).holds());
         self.lost_packs = self.lost_packs.union(&backup.lost_packs(&self.line));
     }
 
-    /// Adds a snapshot file that the command was not asked to restore, if it has missing blocks.
+    /// Adds a snapshot file that the command was not asked to restore, unless it is known to have
+    /// no block that the other sources lack.
     fn add_snapshot(&mut self, path: &Path, survey: &Survey) -> anyhow::Result<()> {
         let missing = self
             .copies()
             .missing(&BlockRanges::of(self.first, self.end));
-        let manifest = path.parent().map(Single::at);
-        let manifest = manifest.and_then(|single| single.manifest().ok());
-        let listed = manifest.as_ref().map(|manifest| manifest.blocks());
-        let adds_nothing = listed.is_some_and(|listed| listed.intersection(&missing).is_empty());
+
+        // A backup's manifest lists the snapshot's blocks, which saves opening the file.
+        let backup_dir = path.parent().map(Single::at);
+        let manifest = backup_dir.and_then(|backup| backup.manifest().ok());
+        let adds_nothing = manifest
+            .as_ref()
+            .is_some_and(|manifest| manifest.blocks().intersection(&missing).is_empty());
         if missing.is_empty() || adds_nothing {
             return Ok(());
         }
@@ -174,7 +185,9 @@ impl HistorySources {
             Some(backup) => Arc::clone(&backup.spec),
             None => genesis_of(&survey.genesis_file(path.parent())?)?.1,
         };
-        // Only the state shows the timelines of a snapshot without a manifest, or with one of 0.6.
+
+        // Manifests of version 0.6 list no timelines. With such a manifest, or with none, the
+        // timelines must be read from the snapshot's state.
         let blocks = match manifest.and_then(|manifest| manifest.blocks_on(&self.line)) {
             Some(blocks) => blocks,
             None => {
@@ -186,13 +199,13 @@ impl HistorySources {
         Ok(())
     }
 
-    /// Returns the lowest block that comes back.
+    /// Returns the lowest block that can be restored: the sources have every block from there on.
     pub(super) fn oldest_block(&self) -> Height {
         let oldest = self.copies().oldest_restorable(self.end);
         oldest.unwrap_or(self.end).max(self.first)
     }
 
-    /// Returns the blocks that survive below a gap, and cannot come back until that is filled.
+    /// Returns the blocks that survive below a gap, and cannot be restored until it is filled.
     pub(super) fn stranded(&self) -> BlockRanges {
         let restorable = BlockRanges::of(self.oldest_block(), self.end);
         self.copies().held_blocks().without(&restorable)
@@ -205,8 +218,8 @@ impl HistorySources {
             .missing(&self.lost_packs.intersection(&planned))
     }
 
-    /// Returns the lowest block that any source has, or should have. The restored chain misses
-    /// nothing below it.
+    /// Returns the lowest block that any source has, or should have. Blocks below it do not count
+    /// as missing from the restored chain.
     pub(super) fn floor(&self) -> Height {
         let expected = self.stranded().union(&self.lost_from_archive());
         expected.first().unwrap_or(self.oldest_block())

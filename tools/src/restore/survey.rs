@@ -18,7 +18,7 @@ use axolotl_storage::DataDir;
 use super::{
     RestoreArgs,
     backup::{Backup, RegistryBackup},
-    plan::{Disk, rank},
+    plan::Disk,
     site::{self, Site},
 };
 use crate::{
@@ -29,9 +29,10 @@ use crate::{
     up::{Startup, keys::node_password, ready::needs_take_over},
 };
 
-/// What survives.
+/// Everything that survives of a chain, in the site and outside it.
 #[derive(Default)]
 pub(super) struct Survey {
+    /// The archive, single backup or snapshot file that the command restores from.
     pub(super) backup: Option<Backup>,
     /// The archive to which the restored chain will write, if it exists and is not `backup`.
     /// No plan continues from it, but its epochs and its old blocks count.
@@ -43,50 +44,55 @@ pub(super) struct Survey {
     pub(super) disks: Vec<Disk>,
     /// Disks that earlier restores of this site have replaced or read.
     pub(super) superseded: Vec<Disk>,
-    /// Disks on another branch than the archive. No plan continues from them.
+    /// Disks whose blocks contradict the archive. No plan continues from them.
     pub(super) forked: Vec<Disk>,
-    /// Disks of the site that cannot be read, each with the cause.
+    /// The site's disks that cannot be read, each as "label: cause".
     pub(super) unreadable: Vec<String>,
-    /// Data directory of the site's registry, if that knows a chain.
+    /// Data directory of the site's registry, if its store has a genesis.
     pub(super) registry: Option<PathBuf>,
-    /// The store of that registry and that of the backup, in this order, as far as they exist.
+    /// The store of the site's registry and then that of the backup, as far as they exist.
     pub(super) stores: Vec<Stored>,
     /// Whether `RECOVERY_TRUST` is `byzantine`.
     pub(super) suspects_liars: bool,
 }
 
-/// Reads the store of the site's registry, whether or not that runs.
-async fn own_store(
-    directory: &Path,
-    up: &Startup,
+/// Reads the store of the site's registry, whether or not the registry runs.
+async fn read_site_store(
+    registry_dir: &Path,
+    startup: &Startup,
     sources: &Sources,
-    work: &Path,
+    work_dir: &Path,
 ) -> anyhow::Result<Stored> {
-    let Some(running) = site::operator(up, sources) else {
-        return Store::inspect(&store::directory(directory), Store::load).context(
+    let Some(client) = site::operator(startup, sources) else {
+        return Store::inspect(&store::directory(registry_dir), Store::load).context(
             "the site's registry cannot be read; if it is damaged, move its directory away",
         );
     };
 
-    // Every copy of a store is marked as restored, although this registry may be the original.
-    let mut stored = load_copy(&running.read("/backup").await?, &work.join("own-store"))?;
-    if !needs_take_over(&running.status().await?) {
+    // A running registry is read through its backup, and every such copy is marked as restored.
+    // Remove the mark unless the registry really is a restored one that awaits its takeover.
+    let mut stored = load_copy(&client.read("/backup").await?, &work_dir.join("own-store"))?;
+    if !needs_take_over(&client.status().await?) {
         stored.ledger.provenance = Default::default();
     }
     Ok(stored)
 }
 
 /// Inspects a data directory that the site will not start.
-async fn outside_disk(path: &Path, up: &Startup) -> anyhow::Result<Disk> {
-    // The directory of a node in a home has its data one level down.
-    let path = Some(path.join("data"))
-        .filter(|data| data.is_dir())
-        .unwrap_or_else(|| path.to_owned());
+async fn inspect_outside_disk(path: &Path, startup: &Startup) -> anyhow::Result<Disk> {
+    // The path may name a node's directory in a home, which has its data one level down.
+    let nested = path.join("data");
+    let path = if nested.is_dir() {
+        nested
+    } else {
+        path.to_owned()
+    };
+
     Ok(Disk {
         name: path.display().to_string(),
         is_in_site: false,
         flaw: None,
-        state: disk::inspect(&path, &node_password(up)).await?,
+        state: disk::inspect(&path, &node_password(startup)).await?,
     })
 }
 
@@ -97,35 +103,40 @@ fn superseded_directories(site_directory: &Path) -> Vec<PathBuf> {
         listed.map(|entry| entry.path())
     };
 
-    let mut found = Vec::new();
-    for restore in entries(site_directory.join(SUPERSEDED)) {
-        let of_home = entries(restore.join("nodes")).map(|node| node.join("data"));
-        let of_volumes = entries(restore);
-        found.extend(of_home.chain(of_volumes));
+    // Each restore has a subdirectory, laid out like a home or with one entry per Docker volume.
+    let mut data_dirs = Vec::new();
+    for restore_dir in entries(site_directory.join(SUPERSEDED)) {
+        let home_layout = entries(restore_dir.join("nodes")).map(|node| node.join("data"));
+        let volume_layout = entries(restore_dir);
+        data_dirs.extend(home_layout.chain(volume_layout));
     }
-    found.retain(|path| DataDir::has_chain_in(path));
-    found.sort_by(|a, b| b.cmp(a));
-    found
+
+    data_dirs.retain(|path| DataDir::has_chain_in(path));
+    data_dirs.sort_by(|a, b| b.cmp(a));
+    data_dirs
 }
 
 impl Survey {
+    /// Inspects the site's registry and disks, the backup, and the disks of `--disk`. Fails if they
+    /// belong to different chains.
     pub(super) async fn take(
         site: &Site,
-        registry: Option<PathBuf>,
+        registry_dir: Option<PathBuf>,
         backup: Option<Backup>,
-        (args, up): (&RestoreArgs, &Startup),
+        (args, startup): (&RestoreArgs, &Startup),
         sources: &Sources,
-        work: &Path,
+        work_dir: &Path,
     ) -> anyhow::Result<Self> {
-        let trust = up.plan.text(Role::Registry, "RECOVERY_TRUST");
+        let trust = startup.plan.text(Role::Registry, "RECOVERY_TRUST");
         let mut survey = Self {
             suspects_liars: trust
                 .is_some_and(|trust| trust.trim().eq_ignore_ascii_case("byzantine")),
             ..Self::default()
         };
 
-        if let Some(directory) = registry {
-            let stored = own_store(&directory, up, sources, work).await?;
+        // The site's store is added before the backup's, because `own_store` returns the first.
+        if let Some(directory) = registry_dir {
+            let stored = read_site_store(&directory, startup, sources, work_dir).await?;
             if stored.genesis.is_some() {
                 survey.stores.push(stored);
                 survey.registry = Some(directory);
@@ -133,15 +144,17 @@ impl Survey {
         }
         if let Some(backup) = backup {
             if let Some(saved) = &backup.registry {
-                let stored = load_copy(&saved.contents.store, &work.join("saved-store"))?;
+                let stored = load_copy(&saved.contents.store, &work_dir.join("saved-store"))?;
                 survey.stores.push(stored);
             }
-            survey.destination = backup.other_archive(args, up, sources);
+            survey.destination = backup.other_archive(args, startup, sources);
             survey.other_snapshots = backup.earlier_snapshots();
             survey.backup = Some(backup);
         }
 
-        for (name, state) in site.disks(up).await? {
+        // An unreadable disk of the site is only recorded, since the plan may not need it. An
+        // unreadable disk that the operator has named is an error.
+        for (name, state) in site.disks(startup).await? {
             match state {
                 Ok(state) => survey.disks.push(Disk {
                     name,
@@ -156,24 +169,25 @@ impl Survey {
             }
         }
         for path in &args.disk {
-            let disk = outside_disk(path, up).await;
-            let disk = disk.with_context(|| format!("--disk {}", path.display()))?;
+            let disk = inspect_outside_disk(path, startup)
+                .await
+                .with_context(|| format!("--disk {}", path.display()))?;
             survey.disks.push(disk);
         }
 
-        let genesis = survey.check_one_chain()?;
-        survey.add_earlier_sources(genesis, up).await?;
+        let genesis = survey.ensure_same_genesis()?;
+        survey.add_earlier_sources(genesis, startup).await?;
         Ok(survey)
     }
 
-    /// Adds what earlier restores of this site have replaced or read. The history of the last one
-    /// may still be incomplete, and then these hold the last copies of its old blocks.
+    /// Adds the disks and snapshots that earlier restores of this site have replaced or read. If
+    /// the last restore has not delivered all its history, they hold the only copies of old blocks.
     async fn add_earlier_sources(
         &mut self,
         genesis: Option<Hash>,
-        up: &Startup,
+        startup: &Startup,
     ) -> anyhow::Result<()> {
-        let mut paths = superseded_directories(&up.site.directory()?);
+        let mut paths = superseded_directories(&startup.site.directory()?);
         if let Some(registry) = &self.registry {
             match restored_from::read(registry) {
                 Ok(listed) => paths.extend(listed),
@@ -181,29 +195,30 @@ impl Survey {
             }
         }
 
-        let mut seen: Vec<PathBuf> = self
+        let mut surveyed_paths: Vec<PathBuf> = self
             .backup
             .iter()
             .filter_map(Backup::snapshot)
             .map(Path::to_owned)
             .collect();
-        seen.extend(self.other_snapshots.iter().cloned());
+        surveyed_paths.extend(self.other_snapshots.iter().cloned());
         for disk in self.disks.iter().filter(|disk| !disk.is_in_site) {
-            seen.push(std::path::absolute(&disk.name)?);
+            surveyed_paths.push(std::path::absolute(&disk.name)?);
         }
 
         for path in paths {
-            if seen.contains(&path) || !path.exists() {
+            if surveyed_paths.contains(&path) || !path.exists() {
                 continue;
             }
-            seen.push(path.clone());
+            surveyed_paths.push(path.clone());
+
             if path.is_file() {
                 self.other_snapshots.push(path);
                 continue;
             }
-            match outside_disk(&path, up).await {
+            match inspect_outside_disk(&path, startup).await {
                 // The home may have held another chain before.
-                Ok(disk) if genesis.is_some_and(|own| own != disk.position().genesis) => {}
+                Ok(disk) if genesis.is_some_and(|genesis| genesis != disk.position().genesis) => {}
                 Ok(disk) => self.superseded.push(disk),
                 Err(error) => {
                     let cause = error_chain(error.as_ref());
@@ -215,7 +230,7 @@ impl Survey {
     }
 
     /// Fails unless all copies have the same genesis; returns its hash, if there is a copy.
-    fn check_one_chain(&self) -> anyhow::Result<Option<Hash>> {
+    fn ensure_same_genesis(&self) -> anyhow::Result<Option<Hash>> {
         let mut chains: Vec<_> = self
             .backup
             .iter()
@@ -233,6 +248,7 @@ impl Survey {
                 .iter()
                 .map(|disk| (disk.name.as_str(), disk.position().genesis)),
         );
+
         if let Some((name, genesis)) = chains.iter().find(|(_, genesis)| *genesis != chains[0].1) {
             bail!(
                 "{} belongs to another chain than {name} (genesis {}, not {genesis}); nothing was changed. Name this chain's \
@@ -258,12 +274,12 @@ impl Survey {
             .chain(&self.forked)
     }
 
-    /// Returns the archives and the backup that were found.
+    /// Returns the backup and the destination archive, as far as they exist.
     pub(super) fn backups(&self) -> impl Iterator<Item = &Backup> {
         self.backup.iter().chain(&self.destination)
     }
 
-    /// Returns the highest epoch that anything shows, on any timeline.
+    /// Returns the highest epoch in any store, disk or backup, on any timeline.
     pub(super) fn highest_epoch(&self) -> Epoch {
         let stores = self.stores.iter();
         let of_stores = stores.flat_map(|stored| stored.records.keys().copied());
@@ -273,7 +289,8 @@ impl Survey {
         epochs.max().unwrap_or_default()
     }
 
-    /// Returns a file with the genesis document. `directory` is one more place to look for it.
+    /// Returns a file with the genesis document. Looks in the backup, then in `directory`, and then
+    /// in the registry's data directory.
     pub(super) fn genesis_file(&self, directory: Option<&Path>) -> anyhow::Result<PathBuf> {
         let of_backup = self.backup.iter().map(|backup| backup.genesis.clone());
         let directories = directory.into_iter().chain(self.registry.as_deref());
@@ -285,14 +302,12 @@ impl Survey {
 
     /// Returns the highest certificate that a store holds for the timeline of `end`.
     pub(super) fn certified(&self, end: &Position) -> Option<&CommitCertificate> {
-        let stored = self
-            .stores
+        self.stores
             .iter()
-            .filter_map(|stored| stored.certified.as_ref());
-        stored
-            .filter(|one| one.timeline == rank(end).0)
-            .map(|one| &one.certificate)
-            .max_by_key(|one| (one.epoch, one.height))
+            .filter_map(|stored| stored.certified.as_ref())
+            .filter(|certified| certified.timeline == end.timelines.current().epoch)
+            .map(|certified| &certified.certificate)
+            .max_by_key(|certificate| (certificate.epoch, certificate.height))
     }
 
     pub(super) fn registry_backup(&self) -> Option<&RegistryBackup> {
@@ -304,16 +319,17 @@ impl Survey {
         self.stores.first().filter(|_| self.registry.is_some())
     }
 
-    /// Returns the store whose tokens, bars and sizes a restart from `end` keeps.
+    /// Returns the store whose tokens, barred keys and node counts a restart from `end` keeps.
     pub(super) fn store_to_keep(&self, end: &Position) -> Option<&Stored> {
-        // The site's own store may be from before an earlier restore. The backup's is then newer.
-        let timeline = rank(end).0;
+        // The site's store may predate an earlier restore. The backup's store is then newer.
+        let timeline = end.timelines.current().epoch;
         let mut stores = self.stores.iter();
         let current = stores.find(|stored| knows_timeline(stored, timeline));
         current.or(self.stores.first())
     }
 
-    /// Whether the site has the registry that the nodes obey.
+    /// Returns whether the site has the registry that the nodes obey, as opposed to none or to a
+    /// restored one that still awaits its takeover.
     pub(super) fn has_own_registry(&self) -> bool {
         self.own_store()
             .is_some_and(|stored| !stored.ledger.provenance.is_unconfirmed())
@@ -322,8 +338,8 @@ impl Survey {
     /// Moves the disks that have forked from the archive to `forked`. `archived_end` is the
     /// archive's last block on the timeline that is restored.
     ///
-    /// The archive's branch was acknowledged first, so it is kept. Giving up a longer one takes
-    /// `--height`, unless an earlier restore has already given it up.
+    /// The archive's branch was acknowledged to clients first, so it is kept. Giving up a longer
+    /// branch takes `--height`, unless an earlier restore has already given that branch up.
     pub(super) fn set_forked_aside(
         &mut self,
         archived_end: Option<&Position>,
@@ -333,15 +349,16 @@ impl Survey {
             return Ok(());
         };
 
-        // Above the archive's end nothing can be compared, but a node that has seen the archived
-        // certificate has recorded its conflict.
+        // A disk that is longer than the archive has a head that cannot be compared with it. But a
+        // node that has seen the archive's certificate has recorded the conflict. One such record
+        // marks all longer disks as forked.
         let is_longer = |disk: &Disk| {
             let position = disk.position();
             archived_end.is_some_and(|end| {
                 position.timelines == end.timelines && position.height > end.height
             })
         };
-        let has_conflict = self.all_disks().any(|disk| {
+        let longer_disk_has_conflict = self.all_disks().any(|disk| {
             is_longer(disk) && disk.state.log.as_ref().is_some_and(|log| log.has_conflict)
         });
         let is_forked = |disk: &Disk| {
@@ -350,8 +367,8 @@ impl Survey {
                 position.timelines == end.timelines
                     && end.frontier().compare(&position.frontier()) == FrontierGap::Fork
             });
-            let is_known = differs_at_end || (has_conflict && is_longer(disk));
-            anyhow::Ok(is_known || archive.contradicts(position)?)
+            let is_evident_fork = differs_at_end || (longer_disk_has_conflict && is_longer(disk));
+            anyhow::Ok(is_evident_fork || archive.contradicts(position)?)
         };
 
         for disk in std::mem::take(&mut self.disks) {
@@ -359,7 +376,10 @@ impl Survey {
                 self.disks.push(disk);
                 continue;
             }
-            if let Some(end) = archived_end.filter(|_| is_longer(&disk) && !has_chosen_height) {
+            if let Some(end) = archived_end
+                && is_longer(&disk)
+                && !has_chosen_height
+            {
                 bail!(
                     "the chain has forked, and {} has the longer branch. To give it up and continue the archive's, add --height {}. To keep it, see \
                      \"The chain has forked\" in docs/disasters.md",
@@ -370,6 +390,7 @@ impl Survey {
             self.forked.push(disk);
         }
 
+        // An earlier restore has already given up the forked disks among the superseded ones.
         for disk in std::mem::take(&mut self.superseded) {
             if !is_forked(&disk)? {
                 self.superseded.push(disk);
@@ -378,7 +399,7 @@ impl Survey {
         Ok(())
     }
 
-    /// Refuses to give up blocks that a disk may still hold.
+    /// Fails if a disk of the site is unreadable: it may hold blocks that the plan would give up.
     pub(super) fn check_readable(&self) -> anyhow::Result<()> {
         ensure!(
             self.unreadable.is_empty(),
@@ -389,7 +410,8 @@ impl Survey {
     }
 }
 
-/// Whether a store has reached a timeline. One from before a restore cannot learn its validators.
+/// Returns whether a registry's store has reached a timeline. A store that predates the restore
+/// which started the timeline cannot learn who its validators are.
 pub(super) fn knows_timeline(stored: &Stored, timeline: Epoch) -> bool {
     stored.epoch.in_force >= timeline || stored.records.contains_key(&timeline)
 }

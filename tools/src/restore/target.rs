@@ -1,4 +1,6 @@
-//! Where a restore puts the chain. The commands differ in nothing else.
+//! The targets of a restore: where it puts the chain.
+//!
+//! All restoring commands run the same pipeline, and differ only in their target.
 
 use std::{
     fs,
@@ -25,20 +27,23 @@ use crate::{
 
 /// Where a restore puts the chain.
 pub(super) enum Target {
-    /// `restore`: a home or Docker's volumes, with whatever survives there. The saved settings come back, and the command starts it.
+    /// `restore`: a home or Docker's volumes, with whatever survives there. The saved settings are
+    /// restored, and the command starts the chain.
     Site,
-    /// `restore --no-start`: the same, but always a restart, whose data directories the operator takes to other machines.
+    /// `restore --no-start`: like `Site`, but always a restart, and nothing is started. The
+    /// operator moves the new data directories to other machines.
     StoppedSite,
     /// `up --from-snapshot`: an empty home, which is started with the caller's settings alone.
     EmptyHome(Box<Startup>),
-    /// `restore --claims`. The caller's settings must protect the chain as the saved ones did.
+    /// `restore --claims`: the volumes that the Helm chart or the playbooks provide. The caller's
+    /// settings must protect the chain as the saved ones did.
     Claims(MountedClaims),
     /// `restore --unpack`: a new directory, which gets files and no validators.
     Files(PathBuf),
 }
 
 impl Target {
-    /// Returns the start that the site gets, or would get, with these settings.
+    /// Returns the parameters with which the site is, or would be, started under these settings.
     pub(super) fn startup(
         &self,
         args: &RestoreArgs,
@@ -51,17 +56,17 @@ impl Target {
         }
     }
 
-    /// Whether the command starts the chain, and stays to deliver its history.
+    /// Returns whether the command starts the chain, and stays to deliver its history.
     pub(super) fn is_started(&self) -> bool {
         matches!(self, Self::Site | Self::EmptyHome(_))
     }
 
-    /// Whether the site gets the settings of the backup and of its surviving registry.
+    /// Returns whether the site gets the settings of the backup and of its surviving registry.
     pub(super) fn takes_saved_settings(&self) -> bool {
         matches!(self, Self::Site | Self::StoppedSite)
     }
 
-    /// Returns the number of new validators, if it is not left to the chain.
+    /// Returns the number of validators after a restart; `None` keeps the chain's previous number.
     pub(super) fn nodes(&self, args: &RestoreArgs) -> Option<usize> {
         match self {
             Self::Claims(_) => Some(1),
@@ -69,7 +74,8 @@ impl Target {
         }
     }
 
-    /// Locks the site, unless nothing will change there, and checks that the target is free.
+    /// Opens the site, and checks that a target which must be empty is so. Locks the site, unless
+    /// nothing will change there.
     pub(super) fn open(
         &self,
         args: &RestoreArgs,
@@ -88,36 +94,44 @@ impl Target {
             ),
             _ => {}
         }
+
         let site = Site::open(startup, sources, self.leaves_site_alone(args))?;
-        match site.home() {
-            Some(home) if matches!(self, Self::EmptyHome(_)) && !staging.is_ready() => {
-                check_empty(home)?;
-            }
-            _ => {}
+
+        // An interrupted restore may already have moved part of its staged data into the home.
+        if let Some(home) = site.home()
+            && matches!(self, Self::EmptyHome(_))
+            && !staging.is_ready()
+        {
+            ensure_holds_no_chain(home)?;
         }
         Ok(site)
     }
 
+    /// Returns whether the command changes nothing in the site.
     pub(super) fn leaves_site_alone(&self, args: &RestoreArgs) -> bool {
         args.dry_run || matches!(self, Self::Files(_))
     }
 
-    /// Creates the directory for temporary files, on the disk that gets the chain.
+    /// Creates the directory for temporary files. Except in a dry run, it is on the file system
+    /// that receives the chain.
     pub(super) fn work(&self, args: &RestoreArgs) -> anyhow::Result<TempDir> {
         let mut builder = tempfile::Builder::new();
         builder
             .prefix(WORK)
             .permissions(PermissionsExt::from_mode(0o700));
-        let parent = match self {
-            _ if args.dry_run => std::env::temp_dir(),
-            Self::Files(directory) => parent_of(directory)?,
-            _ => {
-                // The site is locked, so one that is there was left by a killed run.
-                let _ = fs::remove_dir_all(args.site.directory()?.join(WORK));
-                builder.rand_bytes(0);
-                args.site.directory()?
-            }
+
+        let parent = if args.dry_run {
+            std::env::temp_dir()
+        } else if let Self::Files(directory) = self {
+            parent_of(directory)?
+        } else {
+            // In a site the directory has a fixed name. The site is locked, so an existing
+            // directory can only be left over from a run that was killed.
+            let _ = fs::remove_dir_all(args.site.directory()?.join(WORK));
+            builder.rand_bytes(0);
+            args.site.directory()?
         };
+
         Ok(fs::create_dir_all(&parent)
             .and_then(|()| builder.tempdir_in(&parent))
             .at("create a directory in", &parent)?)
@@ -128,7 +142,7 @@ fn parent_of(directory: &Path) -> std::io::Result<PathBuf> {
     Ok(std::path::absolute(directory)?.with_file_name(""))
 }
 
-fn check_empty(home: &Home) -> anyhow::Result<()> {
+fn ensure_holds_no_chain(home: &Home) -> anyhow::Result<()> {
     ensure!(
         !home.join("nodes").exists()
             && !home.join("registry").exists()

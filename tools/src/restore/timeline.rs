@@ -1,4 +1,4 @@
-//! Chooses the timeline that a restore continues. Pure.
+//! Chooses the timeline that a restore continues. This module is pure.
 
 use std::{fmt, str::FromStr};
 
@@ -9,8 +9,9 @@ use axolotl_common::Epoch;
 /// The value of `--timeline`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TimelineName {
+    /// Matches every timeline with this number.
     Number(Epoch),
-    /// Tells two timelines with one number apart.
+    /// Distinguishes two timelines that have the same number.
     Full(TimelineId),
 }
 
@@ -25,7 +26,7 @@ impl TimelineName {
     pub(super) fn matches(self, id: TimelineId) -> bool {
         match self {
             Self::Number(number) => number == id.epoch,
-            Self::Full(own) => own == id,
+            Self::Full(named_id) => named_id == id,
         }
     }
 }
@@ -34,9 +35,11 @@ impl FromStr for TimelineName {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let number = text.parse().ok().map(Epoch).map(Self::Number);
-        number
-            .or_else(|| TimelineId::parse(text).map(Self::Full))
+        if let Ok(number) = text.parse() {
+            return Ok(Self::Number(Epoch(number)));
+        }
+        TimelineId::parse(text)
+            .map(Self::Full)
             .ok_or("expected a timeline as `axolotl backup list` shows it, such as 64")
     }
 }
@@ -50,15 +53,15 @@ impl fmt::Display for TimelineName {
     }
 }
 
-/// Returns the timeline that a copy is on.
+/// Returns the timeline that a copy of the chain is on.
 pub(super) fn timeline_of(copy: &Position) -> TimelineId {
     copy.timelines.current().into()
 }
 
 /// Returns the timeline with the highest number among these copies.
 ///
-/// Two restores that knew nothing of each other may have chosen the same number. The one with the
-/// later block is then the one that the operator went on with.
+/// Two restores that knew nothing of each other may have chosen the same number. The timeline
+/// whose last block has the later timestamp then wins, because the operator kept running that one.
 pub(super) fn latest<'a>(copies: impl Iterator<Item = &'a Position>) -> Option<TimelineId> {
     copies
         .max_by_key(|copy| (timeline_of(copy).epoch, copy.timestamp, timeline_of(copy)))
@@ -81,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_names_all_its_timelines_and_a_full_name_only_one() {
+    fn a_number_matches_all_timelines_with_it_and_a_full_name_only_one() {
         let name = |text: &str| text.parse::<TimelineName>().unwrap();
         let (first, second) = (id(64, 0xab), id(64, 0xcd));
 
@@ -93,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn other_text_is_no_timeline() {
+    fn malformed_timeline_names_are_rejected() {
         for text in ["", "-1", "latest", "64-", "64-zzzzzzzzzzzzzzzz"] {
             assert!(text.parse::<TimelineName>().is_err(), "{text:?}");
         }

@@ -6,7 +6,7 @@ fn put(file: &Path) {
 }
 
 #[test]
-fn only_empty_claims_are_filled_and_nothing_else_stays() {
+fn publishing_requires_empty_claims_and_leaves_no_work_files() {
     let mounts = tempfile::tempdir().unwrap();
     let claims = MountedClaims::under(mounts.path());
     let [node, registry] = ["node", "registry"].map(|name| claims.node.join(WORK).join(name));

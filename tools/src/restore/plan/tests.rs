@@ -150,7 +150,7 @@ fn chosen(disks: &[Disk], has_registry: bool) -> Procedure {
 }
 
 #[test]
-fn the_procedure_follows_from_what_survives() {
+fn the_procedure_depends_on_the_surviving_disks_and_the_registry() {
     // With the registry, and without.
     let table: &[(&[Fate], [Procedure; 2])] = &[
         (&[Head, Head, Head, Head], [Start, TakeOver]),
@@ -177,7 +177,7 @@ fn the_procedure_follows_from_what_survives() {
 }
 
 #[test]
-fn a_seat_counts_once_and_only_on_its_volume() {
+fn a_validator_on_a_duplicated_disk_counts_once_and_on_the_wrong_volume_not_at_all() {
     let mut disks = disks_of(&[Head, Head], false);
     disks.push(disks[0].clone());
     assert_eq!(chosen(&disks, true), Recovery);
@@ -186,7 +186,7 @@ fn a_seat_counts_once_and_only_on_its_volume() {
 }
 
 #[test]
-fn running_validators_may_trail_a_running_node_but_not_the_archive() {
+fn lagging_running_validators_are_kept_only_if_a_running_node_has_the_last_block() {
     // The spare is surveyed after them, and the archive before.
     for (spare, expected) in [(Head, Start), (Lost, Restart)] {
         let mut disks = disks_of(&[Old, Old, Old, Old, spare], false);
@@ -209,7 +209,7 @@ fn copies_rank_by_timeline_then_height_then_epoch() {
 }
 
 #[test]
-fn a_restart_undoes_no_change_of_governance() {
+fn a_restart_from_below_a_governance_change_is_refused() {
     let owner = Owner::new("acme".parse().unwrap(), PublicKey([7; 32]));
     let owned = |owner: &Owner, charter: Option<Charter>| Position {
         ownership: Some(Ownership {
@@ -248,7 +248,7 @@ fn a_restart_undoes_no_change_of_governance() {
 }
 
 #[test]
-fn a_restart_takes_an_epoch_that_is_new_and_valid_while_there_is_one() {
+fn a_restart_picks_an_unused_epoch_within_the_step_limit_until_none_is_left() {
     let base = in_epoch(10);
     let real = |highest: u64| {
         restart_epoch(&base, &base, Epoch(highest))
@@ -419,7 +419,7 @@ impl World {
 }
 
 #[test]
-fn no_plan_loses_more_than_it_says_or_must() {
+fn every_combination_of_survivors_gets_a_safe_plan_without_needless_loss() {
     for world in World::all() {
         assert_eq!(
             world.violation(Mutant::None),
@@ -450,7 +450,7 @@ fn the_oracle_catches_each_mutant() {
 }
 
 #[test]
-fn disks_that_lack_their_own_votes_are_no_survivors() {
+fn disks_that_lack_their_own_signed_votes_do_not_count_as_survivors() {
     let end = position(LAST, false);
     let certificate = CommitCertificate {
         epoch: end.epoch,

@@ -11,7 +11,7 @@ use crate::{
 };
 
 #[tokio::test]
-async fn a_restart_counts_history_and_targets_from_the_origin() {
+async fn a_restart_refuses_heights_below_the_origin_and_expects_no_history_there() {
     let place = Workdir::above(HIGH_ORIGIN, 3);
     let state = disk::inspect(&place.path("node"), &KeyPasswordArgs::default()).await;
     let disk = Disk {

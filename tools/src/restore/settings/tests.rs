@@ -104,7 +104,7 @@ fn tokens(plan: &Plan) -> [String; 2] {
 }
 
 #[test]
-fn settings_come_back_under_either_launcher_and_stay() {
+fn saved_settings_are_restored_for_processes_and_docker_and_used_by_later_starts() {
     for docker in [false, true] {
         let machine = Machine::new(docker);
         let token = machine.file("token", "old");
@@ -135,7 +135,7 @@ fn settings_come_back_under_either_launcher_and_stay() {
 }
 
 #[test]
-fn what_the_user_gives_wins_for_that_setting_only() {
+fn a_user_value_overrides_only_the_saved_value_of_the_same_setting() {
     let machine = Machine::new(false);
     let [old, own, _] = ["old", "own", "new"].map(|name| machine.file(name, name));
     let saved = save(&[
@@ -154,7 +154,7 @@ fn what_the_user_gives_wins_for_that_setting_only() {
 }
 
 #[test]
-fn the_gateway_url_comes_back_only_if_it_is_given_again() {
+fn the_saved_gateway_url_is_dropped_unless_the_user_sets_it_again() {
     const NAME: &str = "GATEWAY_URL";
     let old = "https://10.0.0.1:8545";
     let saved = save(&[(NAME, old), ("SPARE_NODES", "2")]);
@@ -166,7 +166,7 @@ fn the_gateway_url_comes_back_only_if_it_is_given_again() {
 }
 
 #[test]
-fn a_file_that_is_gone_does_not_win() {
+fn a_user_value_naming_a_missing_file_falls_back_to_the_saved_file() {
     for variable in [(TOKEN, "/gone"), ("NODE_ENV", "RPC_TOKEN_FILE=/gone")] {
         let machine = Machine::new(false);
         let saved = save(&[(TOKEN, machine.file("token", "old").as_str())]);
@@ -203,7 +203,7 @@ fn a_file_that_the_backup_lacks_must_be_supplied() {
 }
 
 #[test]
-fn written_settings_are_private_and_can_be_moved() {
+fn unpacked_settings_are_owner_only_and_work_after_their_directory_is_moved() {
     let machine = Machine::new(false);
     let odd = "a \"b\" \\ \n\u{7f}é";
     let saved = save(&[
@@ -234,7 +234,7 @@ fn written_settings_are_private_and_can_be_moved() {
 }
 
 #[test]
-fn lost_protection_spares_and_history_are_named() {
+fn omitted_security_spare_and_history_settings_are_reported() {
     let had = [
         (TOKEN, "/gone"),
         ("SPARE_NODES", "2"),

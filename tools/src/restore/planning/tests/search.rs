@@ -402,7 +402,7 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), Violation> {
 }
 
 #[test]
-fn no_sequence_of_restores_loses_a_block_or_runs_out_of_numbers() {
+fn random_restore_sequences_lose_no_block_and_do_not_run_out_of_epochs() {
     let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
     for case in 0..number("AXOLOTL_CASES").unwrap_or(SEEDS) {
         let seed = number("AXOLOTL_SEED").unwrap_or(0).wrapping_add(case);
@@ -411,7 +411,7 @@ fn no_sequence_of_restores_loses_a_block_or_runs_out_of_numbers() {
 }
 
 #[test]
-fn the_search_of_restores_finds_each_mutant() {
+fn random_restore_sequences_catch_each_mutant() {
     for (mutant, violation) in [
         (Mutant::OneSource, Violation::HistoryLeftOut),
         (Mutant::SupersededIgnored, Violation::HistoryLeftOut),
