@@ -60,8 +60,8 @@ pub fn decode_promises(bytes: &[u8]) -> io::Result<Promises> {
     Promises::try_from_slice(bytes).or_else(|error| {
         let (met, promised) = BorshDeserialize::try_from_slice(bytes).map_err(|_| error)?;
         Ok(Promises {
-            met,
-            promised,
+            accepted_start: met,
+            promised_ballot: promised,
             ..Promises::default()
         })
     })

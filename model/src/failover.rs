@@ -11,7 +11,7 @@
 //! which no replica takes a step.
 
 use axolotl_registry_core::kernel::failover::{
-    Guard, MAX_READ_GAP, Revision, StorePosition, Term, Witness,
+    EtcdWriteGuard, MAX_READ_GAP, ReplicaTerm, Revision, StorePosition, Witness,
 };
 use stateright::{Model, Property};
 
@@ -59,7 +59,7 @@ struct Etcd {
 /// A replica that takes itself for the active one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Active {
-    term: Term,
+    term: ReplicaTerm,
     start: u8,
     /// The store as this term has loaded and written it.
     tables: Tables,
@@ -157,12 +157,12 @@ impl Active {
 }
 
 impl Failover {
-    fn holds(self, etcd: &Etcd, term: &Term) -> bool {
-        let holds = |guard: Guard| match guard {
-            Guard::LeaderSince(since) => etcd.leader.0 == since,
-            Guard::LeaderLease(_) if self.mutant == Mutant::LeaderLeaseIgnored => true,
-            Guard::LeaderLease(id) => etcd.leader.1 == id,
-            Guard::LastWriteAt(revision) => etcd.last_write == revision,
+    fn holds(self, etcd: &Etcd, term: &ReplicaTerm) -> bool {
+        let holds = |guard: EtcdWriteGuard| match guard {
+            EtcdWriteGuard::LeaderKeyCreatedAt(since) => etcd.leader.0 == since,
+            EtcdWriteGuard::LeaderLease(_) if self.mutant == Mutant::LeaderLeaseIgnored => true,
+            EtcdWriteGuard::LeaderLease(id) => etcd.leader.1 == id,
+            EtcdWriteGuard::LastWriteAt(revision) => etcd.last_write == revision,
         };
         term.guards().into_iter().all(holds) || self.mutant == Mutant::DeposedLeaderWrites
     }
@@ -199,12 +199,13 @@ impl Failover {
                 etcd.tables.ballots != 0 && self.mutant != Mutant::UnwitnessedRecoveryResumed;
         }
         etcd.tables.starts |= 1 << start;
-        let term = Term {
-            since: etcd.last_write + 2,
+        let term = ReplicaTerm {
+            leader_key_revision: etcd.last_write + 2,
             lease_id: start.into(),
             last_write: etcd.last_write + 3,
         };
-        (etcd.leader, etcd.last_write) = ((term.since, term.lease_id), term.last_write);
+        (etcd.leader, etcd.last_write) =
+            ((term.leader_key_revision, term.lease_id), term.last_write);
         replica.active = Some(Active {
             term,
             start,
@@ -258,8 +259,8 @@ impl Model for Failover {
             starts: 1,
             ..Tables::default()
         };
-        let term = Term {
-            since: 1,
+        let term = ReplicaTerm {
+            leader_key_revision: 1,
             lease_id: 0,
             last_write: FIRST,
         };
@@ -273,7 +274,7 @@ impl Model for Failover {
         });
         let state = |standby| FailoverState {
             etcd: Etcd {
-                leader: (term.since, term.lease_id),
+                leader: (term.leader_key_revision, term.lease_id),
                 last_write: FIRST,
                 tables,
             },

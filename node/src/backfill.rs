@@ -13,7 +13,7 @@ use std::{
 };
 
 use anyhow::Context;
-use axolotl_chain::{Backfill, RepairFault, Replacement, StorageError};
+use axolotl_chain::{Backfill, RepairFault, StorageError, UnverifiedBlock};
 use axolotl_common::{Height, certificate::CertificateError};
 use axolotl_network::Fault;
 use axolotl_service::telemetry::LogThrottle;
@@ -76,7 +76,10 @@ async fn fill(node: &Node, rate: Option<NonZeroU32>) -> anyhow::Result<()> {
         let (floor, load) = (node.floor(), traffic.load(node));
         let most = planner.round_blocks(load);
         let next = move |backfill: &mut Backfill| {
-            Ok((backfill.take_own(floor)?, backfill.wanted(most, floor)))
+            Ok((
+                backfill.add_logged_blocks(floor)?,
+                backfill.heights_to_fetch(most, floor),
+            ))
         };
         let (next, back) = with(backfill, next).await?;
         backfill = back;
@@ -126,7 +129,7 @@ async fn round(
     let fetches = chunks
         .iter()
         .map(|chunk| fetch::chunk(&node.chain, &node.sources, chunk));
-    let mut arrived: Vec<Vec<Replacement>> = Vec::new();
+    let mut arrived: Vec<Vec<UnverifiedBlock>> = Vec::new();
     for (index, (chunk, fetched)) in chunks.iter().zip(join_all(fetches).await).enumerate() {
         match fetched {
             Ok(blocks) if arrived.len() == index => {

@@ -41,7 +41,7 @@ impl Pace {
         head: Height,
         oldest: Height,
     ) -> Option<CatchUp> {
-        if let Some(copied) = sync.copied {
+        if let Some(copied) = sync.state_sync_progress {
             let share = copied.share as f64 / Progress::WHOLE as f64;
             return Some(CatchUp::State {
                 accounts: copied.accounts,
@@ -53,7 +53,7 @@ impl Pace {
             sync.target.0.saturating_sub(head.0),
             oldest.0.saturating_sub(origin.first_block().0),
         );
-        if sync.syncing && behind > 0 {
+        if sync.is_syncing && behind > 0 {
             return Some(CatchUp::Blocks {
                 height: head,
                 target: sync.target,
@@ -104,8 +104,8 @@ mod tests {
         };
         let copying = |share| SyncStatus {
             target: Height(5_000),
-            syncing: true,
-            copied: Some(Progress {
+            is_syncing: true,
+            state_sync_progress: Some(Progress {
                 accounts: 7,
                 slots: 0,
                 share,
@@ -127,7 +127,7 @@ mod tests {
 
         let fetching = |target, syncing| SyncStatus {
             target: Height(target),
-            syncing,
+            is_syncing: syncing,
             ..SyncStatus::default()
         };
         let blocks = |height, left_s| {

@@ -35,12 +35,12 @@ pub(crate) async fn run(node: Arc<Node>) -> anyhow::Result<()> {
     let position = || {
         let own = node
             .engine
-            .arrivals()
+            .vote_arrivals()
             .votes
             .into_iter()
             .find(|vote| vote.validator == node.key);
         let height = node.engine.status().borrow().height;
-        (height, own.map(|vote| vote.at))
+        (height, own.map(|vote| vote.last_seen_at))
     };
     loop {
         tick.tick().await;
@@ -59,7 +59,7 @@ pub(crate) async fn run(node: Arc<Node>) -> anyhow::Result<()> {
 async fn probe(node: &Node) {
     node.engine.ping().await;
     // That thread is idle while the worker waits for the disk. The worker gets no ping: it may execute a block for long.
-    let work_since = node.engine.status().borrow().work_since;
+    let work_since = node.engine.status().borrow().work_pending_since;
     if work_since.is_some_and(|since| since.elapsed() > node.block_pause() + HangDetector::INTERVAL)
         || node.progress.borrow().is_overdue
     {

@@ -8,7 +8,7 @@ use std::sync::{
 };
 
 use anyhow::Context;
-use axolotl_chain::MIN_BLOCKS;
+use axolotl_chain::MIN_RETAINED_BLOCKS;
 use axolotl_common::{
     Height, Origin, PublicKey,
     registry_api::{DataBudget, HistoryReport},
@@ -121,13 +121,13 @@ impl History {
     /// Returns the lowest block that the node is to hold. Under a budget it backfills only while there is room.
     pub(crate) fn floor(&self, origin: Origin, head: Height) -> Height {
         let keep = match self.retention() {
-            Retention::Blocks(keep) => keep.max(MIN_BLOCKS),
+            Retention::Blocks(keep) => keep.max(MIN_RETAINED_BLOCKS),
             Retention::Bytes(_)
                 if self
                     .budget()
                     .is_some_and(|budget| budget.is_nearly_used_up()) =>
             {
-                MIN_BLOCKS
+                MIN_RETAINED_BLOCKS
             }
             Retention::Bytes(_) | Retention::All => u64::MAX,
         };

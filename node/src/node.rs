@@ -16,7 +16,7 @@ use axolotl_common::{
 };
 use axolotl_consensus::agent::Unfitness;
 use axolotl_engine::{
-    engine::{self, CommitMeter, Engine, WaitingChange},
+    engine::{self, CommitMeter, Engine, PendingRecordStatus},
     sync,
 };
 use axolotl_network::Network;
@@ -58,7 +58,7 @@ pub(crate) struct Node {
     /// Where the node gets the blocks that it lacks.
     pub(crate) sources: sync::Sources,
     /// Which epochs are known from the registry.
-    pub(crate) trust: sync::Trust,
+    pub(crate) trust: sync::StateSyncTrust,
     /// Which blocks the node is to hold.
     pub(crate) history: History,
     /// Whether the node is configured to keep all state.
@@ -101,7 +101,7 @@ impl Node {
         let spec = self.chain.spec();
         // Not in the literal, which would keep these locks to its end: `readiness` takes the second one again, and
         // would wait for ever behind a writer that waits for its release.
-        let damaged_blocks = self.chain.repairs().damaged().borrow().len();
+        let damaged_blocks = self.chain.repairs().subscribe_damaged().borrow().len();
         let damaged_blocks = damaged_blocks + usize::from(self.lost_block().is_some());
         let readiness = self.readiness();
         let syncing = self.is_syncing_if(|| readiness.lacks_blocks());
@@ -123,22 +123,22 @@ impl Node {
             forks: self.chain.forks().unwrap_or_default(),
             round: engine.round,
             leader: head.last_builder,
-            is_validator: engine.is_validator && engine.unfit.is_none(),
+            is_validator: engine.is_validator && engine.unfitness.is_none(),
             halted: halted.filter(|halt| halt.height == head.height()),
-            voting: engine.voting && hung.is_none(),
+            voting: engine.is_voting && hung.is_none(),
             unfit: engine
-                .unfit
+                .unfitness
                 .or(hung)
                 .map(|why| Notice::new(why.code(), why)),
-            sealed: engine.sealed,
-            pending_epoch: engine.pending,
+            sealed: engine.sealed_epoch,
+            pending_epoch: engine.newest_pending_epoch,
             changes: engine
-                .changes
+                .pending_records
                 .iter()
                 .map(|change| self.report(change))
                 .collect(),
             proposal_faults,
-            misbehaving: engine.misbehaving.into_iter().collect(),
+            misbehaving: engine.equivocators.into_iter().collect(),
             origin: self.chain.origin(),
             oldest_block: self.chain.oldest_block(),
             oldest_state: self.chain.oldest_state(),
@@ -152,7 +152,7 @@ impl Node {
             reachable,
             tx_pool_size: self.txpool.len(),
             last_commit_age_ms: engine
-                .last_decided
+                .last_decided_at
                 .map(|at| at.elapsed().as_millis() as u64),
             votes: self.vote_reports(),
             latencies: self.latency_reports(),
@@ -163,35 +163,47 @@ impl Node {
     pub(crate) fn lost_block(&self) -> Option<Height> {
         let (next, regains) = (
             self.chain.head().height().next(),
-            self.engine.status().borrow().regains,
+            self.engine.status().borrow().height_to_regain,
         );
         (regains >= Some(next) && !self.chain.lacks_state()).then_some(next)
     }
 
     /// Returns the damage to this node's blocks, unless there was none lately.
     pub(crate) fn damage(&self) -> Option<DamageReport> {
-        let damaged = self.chain.repairs().damaged().borrow().first().copied();
+        let damaged = self
+            .chain
+            .repairs()
+            .subscribe_damaged()
+            .borrow()
+            .first()
+            .copied();
         let block = damaged.or(self.lost_block());
         let is_recent = self
             .chain
             .repairs()
-            .damage_found()
+            .damage_found_at()
             .is_some_and(|at| at.elapsed() < DAMAGE_TTL);
         (block.is_some() || is_recent).then_some(DamageReport { block })
     }
 
     /// Returns the held blocks that are known to be damaged or to lack their receipts, and perhaps some between them.
     pub(crate) fn gaps(&self) -> BlockRanges {
-        let damaged =
-            BlockRanges::from_iter(self.chain.repairs().damaged().borrow().iter().copied());
+        let damaged = BlockRanges::from_iter(
+            self.chain
+                .repairs()
+                .subscribe_damaged()
+                .borrow()
+                .iter()
+                .copied(),
+        );
         damaged
             .union(&self.chain.repairs().without_receipts())
             .coarsened(MAX_GAPS)
     }
 
     /// Returns the planned records that wait for a block.
-    pub(crate) fn waiting(&self) -> Vec<WaitingChange> {
-        self.engine.status().borrow().changes.clone()
+    pub(crate) fn waiting(&self) -> Vec<PendingRecordStatus> {
+        self.engine.status().borrow().pending_records.clone()
     }
 
     /// Returns the proposal among them.
@@ -211,9 +223,9 @@ impl Node {
         })
     }
 
-    fn report(&self, change: &WaitingChange) -> ChangeReport {
+    fn report(&self, change: &PendingRecordStatus) -> ChangeReport {
         let hash = change.signed.record.hash(&self.chain.spec().chain);
-        let waits_for = change.fault.as_ref();
+        let waits_for = change.seat_fault.as_ref();
         let waits_for = waits_for.map(|fault| Notice::new(fault.code(), fault));
         ChangeReport::new(
             &change.signed,
@@ -226,13 +238,13 @@ impl Node {
     /// Returns the votes that arrived from each other validator of the epoch in force.
     fn vote_reports(&self) -> Vec<VoteReport> {
         let ms = |at: Instant| at.elapsed().as_millis() as u64;
-        let report = |arrival: &engine::Arrival| VoteReport {
+        let report = |arrival: &engine::VoteArrival| VoteReport {
             validator: arrival.validator,
             height: arrival.height,
-            age_ms: ms(arrival.at),
+            age_ms: ms(arrival.last_seen_at),
             missing_ms: arrival.missing_since.map(ms),
         };
-        let votes = self.engine.arrivals().votes;
+        let votes = self.engine.vote_arrivals().votes;
         let others = votes.iter().filter(|arrival| arrival.validator != self.key);
         others.map(report).collect()
     }
@@ -240,16 +252,17 @@ impl Node {
     /// Returns the distances to the other validators of the epoch in force, as far as they are measured.
     fn latency_reports(&self) -> Vec<LatencyReport> {
         let us = |time: Duration| time.as_micros() as u64;
-        let report = |arrival: &engine::Arrival| LatencyReport {
+        let report = |arrival: &engine::VoteArrival| LatencyReport {
             validator: arrival.validator,
             round_trip_us: arrival.round_trip.map(us),
-            vote_us: arrival.latency.map(us),
+            vote_us: arrival.prevote_delay.map(us),
         };
-        let arrivals = self.engine.arrivals().votes;
+        let arrivals = self.engine.vote_arrivals().votes;
         let others = arrivals
             .iter()
             .filter(|arrival| arrival.validator != self.key);
-        let measured = others.filter(|arrival| arrival.round_trip.or(arrival.latency).is_some());
+        let measured =
+            others.filter(|arrival| arrival.round_trip.or(arrival.prevote_delay).is_some());
         measured.map(report).collect()
     }
 
@@ -273,7 +286,7 @@ impl Node {
         match self.follower {
             // Any upstream can keep sync busy with a claim.
             Some(_) => lacks_blocks() || self.chain.lacks_state(),
-            None => self.sync.status().borrow().syncing,
+            None => self.sync.status().borrow().is_syncing,
         }
     }
 
@@ -293,9 +306,9 @@ impl Node {
         let (waiting, missed_rounds) = {
             let status = self.engine.status();
             let engine = status.borrow();
-            (engine.work_since, engine.missed_rounds.clone())
+            (engine.work_pending_since, engine.missed_rounds.clone())
         };
-        let copied = self.sync.status().borrow().copied;
+        let copied = self.sync.status().borrow().state_sync_progress;
         Sample {
             status: self.status(),
             highest_known: self.highest_known(),
@@ -333,9 +346,9 @@ impl Node {
     fn awaited_height(&self, head: Height) -> Option<Height> {
         let status = self.engine.status();
         let status = status.borrow();
-        status
-            .regains
-            .or(status.forgotten.filter(|height| *height > head))
+        status.height_to_regain.or(status
+            .height_proved_by_lost_vote
+            .filter(|height| *height > head))
     }
 
     /// Returns whether a transaction that is sent to this node now would be included in a block.
@@ -355,7 +368,7 @@ impl Node {
         } else if let Some(follower) = &self.follower {
             let halt = self.progress.borrow().halted.clone();
             follow::readiness(follower, &self.chain, self.catching_up(), halt.as_deref())
-        } else if sync.borrow().syncing {
+        } else if sync.borrow().is_syncing {
             let (height, target) = (head.height(), sync.borrow().target);
             Readiness::Starting(match self.catching_up() {
                 Some(step @ CatchUp::State { .. }) => Starting::CopyingState { step },

@@ -36,7 +36,7 @@ pub(crate) async fn run(
         let copies = sources(node.network.connected(), &known, &validators, asks_all)
             .into_iter()
             .map(|peer| {
-                let copy = pool_sync::copy(&transactions, peer, !validators.contains(&peer));
+                let copy = pool_sync::fetch_pool(&transactions, peer, !validators.contains(&peer));
                 async move {
                     if let Err(error) = copy.await {
                         tracing::debug!(%peer, %error, "a peer's pool was not copied");

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::Context;
-use axolotl_chain::{Chain, Replacement, Scrub, Scrubbed, StorageError};
+use axolotl_chain::{BlockScrubOutcome, Chain, Scrub, StorageError, UnverifiedBlock};
 use axolotl_common::{BlockRanges, Height};
 use axolotl_engine::{
     engine::repair_from_log,
@@ -25,7 +25,7 @@ pub(crate) async fn run(
     sources: Sources,
     consensus_dir: PathBuf,
 ) -> anyhow::Result<()> {
-    let (mut damaged, mut pause) = (chain.repairs().damaged(), RETRY.0);
+    let (mut damaged, mut pause) = (chain.repairs().subscribe_damaged(), RETRY.0);
     // Blocks that await a retry, and have been logged.
     let mut logged = BTreeSet::new();
     loop {
@@ -83,7 +83,7 @@ pub(crate) async fn restore_receipts(chain: Chain, sources: Sources) -> anyhow::
             let offers = sources
                 .offers()
                 .into_iter()
-                .filter(|offer| offer.holds.contains(height));
+                .filter(|offer| offer.held_blocks.contains(height));
             let mut is_restored = false;
             for source in offers.map(|offer| offer.source) {
                 let found = fetch(&chain, &sources, &source, height).await;
@@ -120,7 +120,7 @@ async fn blocking<T: Send + 'static>(
 /// Reads a block, which updates the list of damaged ones.
 async fn is_damaged(chain: &Chain, height: Height) -> anyhow::Result<bool> {
     let read = blocking(chain, move |chain| Scrub::at(chain.clone(), height).step()).await??;
-    Ok(read == Scrubbed::Damaged(height))
+    Ok(read == BlockScrubOutcome::Damaged(height))
 }
 
 /// Asks each source for a block, and prefers a copy with receipts.
@@ -151,10 +151,10 @@ async fn fetch(
     sources: &Sources,
     source: &Arc<dyn Source>,
     height: Height,
-) -> Option<Replacement> {
+) -> Option<UnverifiedBlock> {
     let block = source.blocks(height, 1).await.ok()?.pop()?;
     let receipts = source.receipts(height, 1).await;
-    let mut found = Replacement {
+    let mut found = UnverifiedBlock {
         block: block.block,
         proof: block.proof,
         receipts: receipts.unwrap_or_default().pop(),
@@ -171,7 +171,7 @@ async fn offer(
     chain: &Chain,
     source: &dyn Source,
     height: Height,
-    found: Replacement,
+    found: UnverifiedBlock,
 ) -> anyhow::Result<bool> {
     match blocking(chain, move |chain| chain.repairs().repair(height, &found)).await? {
         Ok(()) => Ok(true),

@@ -7,7 +7,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use anyhow::Context;
-use axolotl_chain::{Chain, Scrub, ScrubCursor, Scrubbed, StorageError};
+use axolotl_chain::{BlockScrubOutcome, Chain, Scrub, ScrubCursor, StorageError};
 use axolotl_common::Height;
 
 use axolotl_storage::DataDir;
@@ -39,13 +39,14 @@ pub(crate) async fn run(
     data: Arc<DataDir>,
     interval: Duration,
 ) -> anyhow::Result<()> {
-    let (mut damaged, mut known) = (chain.repairs().damaged(), BTreeSet::new());
+    let (mut damaged, mut known) = (chain.repairs().subscribe_damaged(), BTreeSet::new());
     let mut due = Instant::now() + interval.min(FIRST);
     // A repair may be over before this task looks, so the time of the last find counts too.
     let mut found = None;
     loop {
         let is_news = |now: &BTreeSet<Height>| {
-            !now.is_subset(&known) || (known.is_empty() && chain.repairs().damage_found() != found)
+            !now.is_subset(&known)
+                || (known.is_empty() && chain.repairs().damage_found_at() != found)
         };
         let noticed = async { damaged.wait_for(is_news).await.map(drop) };
         tokio::select! {
@@ -53,7 +54,7 @@ pub(crate) async fn run(
             noticed = noticed => noticed.context("the chain is gone")?,
         }
         read_blocks(&chain).await?;
-        (known, found) = (damaged.borrow().clone(), chain.repairs().damage_found());
+        (known, found) = (damaged.borrow().clone(), chain.repairs().damage_found_at());
         read_store(&chain).await?;
         due = Instant::now() + interval;
     }
@@ -71,23 +72,28 @@ async fn read_genesis(data: Arc<DataDir>) -> anyhow::Result<()> {
 
 /// Reads every block once; at full speed while one is damaged.
 async fn read_blocks(chain: &Chain) -> anyhow::Result<()> {
-    let (damaged, mut scrub) = (chain.repairs().damaged(), Scrub::new(chain.clone()));
+    let (damaged, mut scrub) = (
+        chain.repairs().subscribe_damaged(),
+        Scrub::new(chain.clone()),
+    );
     loop {
         let read = tokio::task::spawn_blocking(move || (read_batch(&mut scrub), scrub));
         let (read, back) = read.await.context("checking the block log panicked")?;
         scrub = back;
         match read? {
-            Scrubbed::Whole(_) if damaged.borrow().is_empty() => tokio::time::sleep(PAUSE).await,
-            Scrubbed::Whole(_) => {}
-            Scrubbed::Damaged(_) => scrub.skip(),
-            Scrubbed::End => return Ok(()),
+            BlockScrubOutcome::Intact(_) if damaged.borrow().is_empty() => {
+                tokio::time::sleep(PAUSE).await;
+            }
+            BlockScrubOutcome::Intact(_) => {}
+            BlockScrubOutcome::Damaged(_) => scrub.skip(),
+            BlockScrubOutcome::End => return Ok(()),
         }
     }
 }
 
 /// Reads the state store once, at the pace of the blocks. That can take hours, so it gives way to the repair of a block.
 async fn read_store(chain: &Chain) -> anyhow::Result<()> {
-    let (damaged, mut cursor) = (chain.repairs().damaged(), ScrubCursor::default());
+    let (damaged, mut cursor) = (chain.repairs().subscribe_damaged(), ScrubCursor::default());
     while damaged.borrow().is_empty() {
         let chain = chain.clone();
         let read =
@@ -103,11 +109,11 @@ async fn read_store(chain: &Chain) -> anyhow::Result<()> {
 }
 
 /// Reads blocks until there is something to do, or enough for now.
-fn read_batch(scrub: &mut Scrub) -> Result<Scrubbed, StorageError> {
+fn read_batch(scrub: &mut Scrub) -> Result<BlockScrubOutcome, StorageError> {
     let mut bytes = 0;
     loop {
         match scrub.step()? {
-            Scrubbed::Whole(size) if bytes + size < BATCH_BYTES => bytes += size,
+            BlockScrubOutcome::Intact(size) if bytes + size < BATCH_BYTES => bytes += size,
             scrubbed => return Ok(scrubbed),
         }
     }

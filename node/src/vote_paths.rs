@@ -15,7 +15,7 @@ use axolotl_network::{
 use borsh::BorshDeserialize;
 
 use crate::{node::Node, ticks};
-use axolotl_engine::engine::Arrival;
+use axolotl_engine::engine::VoteArrival;
 
 /// Interval of the checks.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -60,9 +60,9 @@ fn perform(node: &Node, step: RepairStep) {
 
 fn view(node: &Node) -> View {
     let head = node.chain.head();
-    let (validators, arrivals) = (&head.validators, node.engine.arrivals());
+    let (validators, arrivals) = (&head.validators, node.engine.vote_arrivals());
     let peers = node.network.peers();
-    let voting = node.engine.status().borrow().voting;
+    let voting = node.engine.status().borrow().is_voting;
     let others = validators.members().iter().map(|member| member.public_key);
     let others = others.filter(|key| *key != node.key).map(|key| {
         let peer = peers.iter().find(|peer| peer.key == key);
@@ -83,17 +83,21 @@ fn view(node: &Node) -> View {
             holds: status.and_then(|_| held_by(peer?, &node.key)),
         }
     });
-    let is_decided = |arrival: &Arrival| arrival.height <= head.height();
-    let last_vote = arrivals.votes.iter().map(|arrival| arrival.at).max();
+    let is_decided = |arrival: &VoteArrival| arrival.height <= head.height();
+    let last_vote = arrivals
+        .votes
+        .iter()
+        .map(|arrival| arrival.last_seen_at)
+        .max();
     View {
-        signed: arrivals.signed.filter(|_| voting),
+        signed: arrivals.last_signed.filter(|_| voting),
         quiet_since: last_vote.filter(|_| arrivals.votes.iter().all(is_decided)),
         quorum: validators.quorum(),
         others: others.collect(),
     }
 }
 
-fn missing_since(arrival: &Arrival) -> Option<Instant> {
+fn missing_since(arrival: &VoteArrival) -> Option<Instant> {
     let signs = [arrival.missing_since, arrival.unanswered_since];
     signs.into_iter().flatten().min()
 }

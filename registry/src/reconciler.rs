@@ -13,7 +13,7 @@ use axolotl_registry_core::{
     Now,
     instance::{Instance, RuntimeCommand},
     kernel::nodes::Node,
-    plan::Action,
+    plan::PlanAction,
 };
 use axolotl_registry_runtime::retries::Retries;
 use tokio::{sync::mpsc, time::sleep};
@@ -45,7 +45,7 @@ pub struct Reconciler {
     /// When the runtime is next asked for nodes with outdated settings.
     stale_check_due: Now,
     /// The last actions: repeating the same ones may wait.
-    last: Vec<Action>,
+    last: Vec<PlanAction>,
     stops: Retries,
     /// Stops of processes that are hung, or did not exit at the first attempt. No other action waits for them.
     lingering: BTreeMap<NodeId, (Instance, Stopping)>,
@@ -128,7 +128,7 @@ impl Reconciler {
 
     async fn take(&mut self, change: Option<RuntimeChange>) -> Result<(), ServiceError> {
         match change {
-            Some(RuntimeChange::Look) | None => self.looked = None,
+            Some(RuntimeChange::Relist) | None => self.looked = None,
             Some(change) => {
                 self.registry
                     .input(move |core, at| core.runtime().instance_changed(at, change))
@@ -142,7 +142,7 @@ impl Reconciler {
     async fn take_waiting(&mut self) -> Result<(), ServiceError> {
         for _ in 0..CHANGES_PER_PASS {
             match self.changes.try_recv() {
-                Ok(RuntimeChange::Look) => self.looked = None,
+                Ok(RuntimeChange::Relist) => self.looked = None,
                 Ok(change) => {
                     self.registry
                         .input(move |core, at| core.runtime().instance_changed(at, change))
@@ -162,7 +162,7 @@ impl Reconciler {
         let plan = self.registry.plan().await?;
         let again = plan.actions == self.last;
         let next = match plan.actions.is_empty() {
-            true => plan.next,
+            true => plan.replan_at,
             // Actions change the state behind the plan: plan again, at once unless nothing changed.
             false if again => Some(self.registry.now() + AGAIN),
             false => Some(self.registry.now()),
@@ -175,11 +175,11 @@ impl Reconciler {
         Ok(next)
     }
 
-    async fn act(&mut self, action: Action) -> Result<(), ServiceError> {
-        if matches!(action, Action::Spawn { .. }) {
+    async fn act(&mut self, action: PlanAction) -> Result<(), ServiceError> {
+        if matches!(action, PlanAction::Spawn { .. }) {
             self.check().await?;
         }
-        if let Action::Start(node) | Action::Erase(node) = &action
+        if let PlanAction::Start(node) | PlanAction::Erase(node) = &action
             && let Some((_, stopping)) = self.lingering.remove(node)
         {
             // The process has exited, and the call must not reach its successor.
@@ -332,7 +332,7 @@ impl Reconciler {
             Ok(nodes) => {
                 self.registry
                     .note(move |core| core.monitoring().set_stale_nodes(nodes))
-                    .await
+                    .await;
             }
             Err(error) => tracing::debug!(%error, "cannot check the settings of running nodes"),
         }

@@ -41,9 +41,10 @@ use axolotl_common::{
     tokens::{TokenId, TokenKey},
 };
 use axolotl_registry_core::{
-    CallError, ControlStream, Core, CoreSettings, Moment, Now, Outcome, Sent, Signed,
+    CallError, ControlStream, Core, CoreSettings, Moment, Now, Outcome, SentDirectives,
+    VerifiedCaller,
     instance::{Instance, ListedInstance, RuntimeCommand},
-    plan::{Action, Plan},
+    plan::{Plan, PlanAction},
 };
 use axolotl_service::rpc_access::TokenFile;
 use parking_lot::Mutex;
@@ -153,7 +154,7 @@ impl Registry {
         if !store.is_shared() {
             // The predecessor has exited, so none of its calls is still to come, and the data may be needed by now.
             stored
-                .kept
+                .retained_data
                 .values_mut()
                 .for_each(|data| data.ordered = None);
         }
@@ -389,7 +390,7 @@ impl Registry {
     /// `POST /register`. When this answers, the registration is durable.
     pub async fn register(
         &self,
-        signed: Signed,
+        signed: VerifiedCaller,
         token: Option<TokenId>,
         request: RegisterRequest,
     ) -> Result<RegisterResponse, ServiceError> {
@@ -407,7 +408,7 @@ impl Registry {
     /// `POST /frontier`.
     pub async fn frontier(
         &self,
-        signed: Signed,
+        signed: VerifiedCaller,
         request: FrontierRequest,
     ) -> Result<FrontierResponse, ServiceError> {
         let caller = self.of_node(&signed.key);
@@ -424,7 +425,7 @@ impl Registry {
     /// `GET /health`.
     pub async fn bare_heartbeat(
         &self,
-        signed: Option<Signed>,
+        signed: Option<VerifiedCaller>,
         label: NodeId,
     ) -> Result<HealthResponse, ServiceError> {
         signed
@@ -437,7 +438,7 @@ impl Registry {
     /// reaction.
     pub async fn consensus_failure(
         &self,
-        signed: Option<Signed>,
+        signed: Option<VerifiedCaller>,
         report: ConsensusFailure,
     ) -> Result<Notice, ServiceError> {
         signed
@@ -450,8 +451,8 @@ impl Registry {
     pub async fn orders(
         &self,
         stream: &ControlStream,
-        sent: Sent,
-    ) -> Result<Option<(Vec<SignedDirective>, Sent)>, ServiceError> {
+        sent: SentDirectives,
+    ) -> Result<Option<(Vec<SignedDirective>, SentDirectives)>, ServiceError> {
         let stream = stream.clone();
         let mut orders = self
             .of_node(stream.key())
@@ -527,7 +528,7 @@ impl Registry {
 impl Owned {
     /// Returns the newest steps of a recovery, if there is one to show.
     fn recovery_steps(&self) -> Result<Vec<Event>, StoreError> {
-        match self.core.recovery().shown() {
+        match self.core.recovery().status() {
             Some(_) => self.store.newest_recovery_steps(STEPS_SHOWN),
             None => Ok(Vec::new()),
         }
@@ -576,7 +577,7 @@ impl Registry {
     }
 
     /// Starts an action of a plan. Returns the command for the runtime, if there is one.
-    pub async fn begin(&self, action: Action) -> Result<Option<RuntimeCommand>, ServiceError> {
+    pub async fn begin(&self, action: PlanAction) -> Result<Option<RuntimeCommand>, ServiceError> {
         let command = self
             .input(move |core, at| core.reconciler().start_action(at, action))
             .await?;
@@ -645,7 +646,7 @@ impl Registry {
             let had_effects = !outcome.effects.is_empty();
             owned.settle(outside, outcome)?;
             let recovery = owned.core.recovery();
-            let is_busy = had_effects || recovery.is_open() || recovery.shown().is_some();
+            let is_busy = had_effects || recovery.is_open() || recovery.status().is_some();
             let is_idle = !is_busy && outside.all_healthy.load(Ordering::Relaxed);
             outside.is_recovery_idle.store(is_idle, Ordering::Relaxed);
             Ok(())

@@ -31,7 +31,7 @@ use axolotl_registry_core::{
     features::history::types::KeptData,
     instance::ManagedRecord,
     kernel::failover::{Witness, fence_lost_writes},
-    stored::{StartRecord, Stored, StoredGenesis, Write},
+    stored::{StartRecord, StoreContents, StoreWrite, StoredGenesis},
     types::{
         node::{Equivocation, NodeRecord},
         rights::ValidatorToken,
@@ -240,11 +240,11 @@ impl Store {
         self.revision
     }
 
-    /// Makes a write durable. [`Stored::write`] defines its meaning.
+    /// Makes a write durable. [`StoreContents::write`] defines its meaning.
     ///
     /// # Errors
     /// When the store fails or refuses the write.
-    pub fn write(&mut self, write: &Write) -> Result<(), StoreError> {
+    pub fn write(&mut self, write: &StoreWrite) -> Result<(), StoreError> {
         let batch = writes::batch_for(write, self)?;
         self.revision += u64::from(writes::matters_to_restore(write, self));
         self.commit(batch)
@@ -311,39 +311,39 @@ impl Store {
     ///
     /// # Errors
     /// When the store fails.
-    pub fn load(&self) -> Result<Stored, StoreError> {
-        Ok(Stored {
+    pub fn load(&self) -> Result<StoreContents, StoreError> {
+        Ok(StoreContents {
             authority: self.authority()?,
             starts: self.all(Table::Starts, StartRecord::start)?,
             nodes: self.all(Table::Nodes, |r: &NodeRecord| r.label.clone())?,
             managed: self.all(Table::Managed, |r: &ManagedRecord| r.label.clone())?,
             genesis: self.genesis()?,
-            foreign: self.get_meta("foreign_genesis")?,
+            foreign_genesis: self.get_meta("foreign_genesis")?,
             records: self.all(Table::Records, |signed: &SignedRecord| signed.record.number)?,
             epoch: self.get_meta("epoch")?.unwrap_or_default(),
-            target: self.get_meta("target")?,
+            validator_target: self.get_meta("target")?,
             highest_number: self.get_meta("highest_number")?.unwrap_or_default(),
-            shutdown: self.get_meta("shutdown")?.unwrap_or_default(),
-            ledger: self.get_meta(LEDGER)?.unwrap_or_default(),
+            is_shut_down: self.get_meta("shutdown")?.unwrap_or_default(),
+            ballot_state: self.get_meta(LEDGER)?.unwrap_or_default(),
             statements: self.all(Table::Statements, |signed: &SignedStatement| {
                 signed.statement.author
             })?,
             join_token: self.join_token()?,
             tokens: self.all(Table::Tokens, |t: &ValidatorToken| t.id.clone())?,
-            kept: self.all(Table::Kept, |data: &KeptData| data.node.clone())?,
+            retained_data: self.all(Table::Kept, |data: &KeptData| data.node.clone())?,
             equivocations: self.all(Table::Equivocations, |found: &Equivocation| {
                 *found.evidence.validator()
             })?,
-            swap: self.get_meta("swap")?,
+            last_swap: self.get_meta("swap")?,
             seen_releases: self.get_meta("seen_releases")?,
             accepted_loss: self.get_meta("accepted_loss")?.unwrap_or_default(),
-            floor: self.get_meta("floor")?,
-            observers: self.get_meta("observers")?.unwrap_or_default(),
-            backup: self.get_meta("backup")?,
+            history_floor: self.get_meta("floor")?,
+            requested_observers: self.get_meta("observers")?.unwrap_or_default(),
+            newest_backups: self.get_meta("backup")?,
             endorsements: self.get_meta("endorsements")?.unwrap_or_default(),
             upgrade: self.get_meta("upgrade")?,
             maintenance: self.get_meta("maintenance")?,
-            certified: self.get_meta("certified")?,
+            highest_certificate: self.get_meta("certified")?,
             epoch_ends: self.epoch_ends()?,
         })
     }

@@ -11,7 +11,7 @@ use axolotl_common::{
 use axolotl_registry::store::{self, Store};
 use axolotl_registry_core::{
     stored::StoredTarget,
-    types::{node::Leaving, rights::Standing},
+    types::{node::DepartureKind, rights::SeatApproval},
 };
 use axolotl_registry_server::{
     adopt::{Credentials, adopt, carry_over},
@@ -158,14 +158,14 @@ async fn the_decisions_in_a_lost_store_are_carried_over() {
     let directory = store::directory(&lost.path().join("data"));
     let opened = wait_for("the store", || async { Store::open(&directory) }).await;
     let mut old = opened.load().unwrap();
-    old.target = Some(StoredTarget {
+    old.validator_target = Some(StoredTarget {
         target: 6,
         setting: 3,
     });
     // A barred key, whose label a validator of the new store has.
     let barred = old.nodes.get_mut(&NodeId::numbered(2)).unwrap();
     barred.public_key = key(9).public();
-    (barred.standing, barred.leaving) = (Standing::Revoked, Some(Leaving::Delete));
+    (barred.approval, barred.leaving) = (SeatApproval::Revoked, Some(DepartureKind::Delete));
 
     let data = home.path().join("data");
     let [from, to] = [&lost, &home].map(|dir| dir.path().join("data/authority_key"));

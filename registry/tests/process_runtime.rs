@@ -45,8 +45,8 @@ fn spec(number: u64, release: Option<&str>) -> SpawnSpec {
         leader: false,
         observer: false,
         archive: false,
-        home: None,
-        reserved: None,
+        home_machine: None,
+        reserved_zone: None,
         zones: Vec::new(),
         release: release.map(str::to_owned),
     }

@@ -7,7 +7,7 @@ pub(crate) mod snapshot;
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use anyhow::Context;
-use axolotl_chain::{Replacement, stored::StoredHistory};
+use axolotl_chain::{UnverifiedBlock, stored::StoredHistory};
 use axolotl_client::{
     output,
     registry::{RegistryClient, RegistryRefusal},
@@ -123,10 +123,10 @@ impl<'a> HistoryReader<'a> {
 }
 
 /// Returns the bytes that a block takes in memory.
-pub(crate) fn size_of_block(block: &Replacement) -> usize {
+pub(crate) fn size_of_block(block: &UnverifiedBlock) -> usize {
     let receipts = block.receipts.as_ref().map_or(0, |receipts| receipts.len());
     let failures = block.failures.as_ref().map_or(0, Vec::len);
-    size_of::<Replacement>() + block.block.len() + block.proof.size() + receipts + failures
+    size_of::<UnverifiedBlock>() + block.block.len() + block.proof.size() + receipts + failures
 }
 
 /// Whether the registry will refuse the same call again.

@@ -37,8 +37,8 @@ use axolotl_settings::value;
 use clap::{Args, value_parser};
 
 use self::{
-    claims::MountedClaims, history::Pending, pipeline::Prepared, revive::Decision, target::Target,
-    timeline::TimelineName,
+    claims::MountedClaims, history::HistoryDelivery, pipeline::PreparedRestore,
+    revive::RecoveryDecision, target::RestoreTarget, timeline::TimelineName,
 };
 use crate::{
     backup::stored::AccessArgs,
@@ -160,34 +160,36 @@ pub async fn run(
     environment: Environment,
 ) -> anyhow::Result<ExitCode> {
     let target = if let Some(claims) = args.claims.as_deref().map(MountedClaims::under) {
-        claims.direct(&mut args, &mut settings.sources);
-        Target::Claims(claims)
+        claims.adjust_arguments(&mut args, &mut settings.sources);
+        RestoreTarget::Claims(claims)
     } else if let Some(directory) = &args.unpack {
-        Target::Files(directory.clone())
+        RestoreTarget::UnpackDirectory(directory.clone())
     } else if args.no_start {
-        Target::StoppedSite
+        RestoreTarget::StoppedSite
     } else {
-        Target::Site
+        RestoreTarget::Site
     };
     if let Some(spares) = args.spares {
         settings.sources.set("SPARE_NODES", spares.to_string());
     }
 
-    let Prepared {
+    let PreparedRestore {
         mut report,
         decision,
         history,
     } = Box::pin(pipeline::run(&args, &target, &mut settings, &environment)).await?;
 
-    if !target.leaves_site_alone(&args) {
+    if !target.leaves_site_unchanged(&args) {
         match target {
-            Target::Site => {
+            RestoreTarget::Site => {
                 let code = Box::pin(start(&args, settings, environment, decision, history)).await?;
                 if code != ExitCode::SUCCESS {
                     return Ok(code);
                 }
             }
-            Target::StoppedSite => output::note(&manual_start_instructions(&args, &settings)?),
+            RestoreTarget::StoppedSite => {
+                output::note(&manual_start_instructions(&args, &settings)?);
+            }
             _ => {}
         }
         if let Some(report) = &mut report {
@@ -212,8 +214,8 @@ async fn start(
     args: &RestoreArgs,
     mut settings: Settings,
     environment: Environment,
-    decision: Option<Decision>,
-    history: Option<Pending>,
+    decision: Option<RecoveryDecision>,
+    history: Option<HistoryDelivery>,
 ) -> anyhow::Result<ExitCode> {
     let startup = args.startup(&mut settings, environment)?;
 
@@ -221,7 +223,7 @@ async fn start(
     // registry has the decision. So both run concurrently, and a refused decision ends the wait.
     let submit_decision = async {
         match &decision {
-            Some(decision) => decision.pass_on(&startup, &settings.sources).await,
+            Some(decision) => decision.submit(&startup, &settings.sources).await,
             None => std::future::pending().await,
         }
     };
@@ -252,7 +254,7 @@ async fn start(
 fn manual_start_instructions(args: &RestoreArgs, settings: &Settings) -> anyhow::Result<String> {
     let home = args.site.home()?;
     let path_in_home = |name: &str| quoted(&home.join(name).to_string_lossy());
-    let settings_file = settings::file_of(&args.site, &settings.sources)?;
+    let settings_file = settings::ensure_restored_file(&args.site, &settings.sources)?;
     Ok(format!(
         "Restored, and started nothing. Check that {} has the chain's tokens and TLS, and start the registry with it on {}. Move each \
          of {}/nodeK/data to its machine, and keep no copy: two nodes with one key would double-sign (docs/disasters.md).",

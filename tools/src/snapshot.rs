@@ -297,8 +297,8 @@ pub(crate) fn open_chain(
     };
     let bar = output::long_bar(0);
     let chain = Chain::open(dir, spec, accounts, options, &mut |replay| {
-        bar.set_length(replay.total);
-        bar.set_position(replay.done);
+        bar.set_length(replay.total_blocks);
+        bar.set_position(replay.replayed_blocks);
     });
     bar.finish_and_clear();
     Ok(chain?)

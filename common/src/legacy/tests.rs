@@ -53,7 +53,7 @@ fn recovery_promises_decode_from_the_legacy_and_the_current_encoding() {
         .unwrap();
     let promised = met.promise(&Ballot { start, attempt: 4 }).unwrap();
     for promises in [Promises::default(), met, promised] {
-        let legacy = borsh::to_vec(&(promises.met, promises.promised));
+        let legacy = borsh::to_vec(&(promises.accepted_start, promises.promised_ballot));
         for bytes in [legacy.unwrap(), borsh::to_vec(&promises).unwrap()] {
             assert_eq!(decode_promises(&bytes).unwrap(), promises);
         }

@@ -83,13 +83,13 @@ fn check_counter_step(number: u64, last: u64) -> Result<(), PromiseRefusal> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Promises {
     /// The latest registry start that the node has accepted.
-    pub met: Option<RegistryStart>,
+    pub accepted_start: Option<RegistryStart>,
     /// Generation of the authority under which the node accepted that start.
     pub generation: u64,
     /// The highest ballot that the node has answered.
-    pub promised: Option<Ballot>,
+    pub promised_ballot: Option<Ballot>,
     /// Set while these promises rest on an appointment that may lapse. Holds that appointment, and
-    /// the earlier values of `met` and `generation`, which are restored if it lapses.
+    /// the earlier values of `accepted_start` and `generation`, which are restored if it lapses.
     #[borsh(serialize_with = "write_tail", deserialize_with = "read_tail")]
     pub provisional: Option<(UnanchoredAppointment, (Option<RegistryStart>, u64))>,
 }
@@ -105,7 +105,7 @@ impl Promises {
         starts: &[RegistryStart],
         take_over: bool,
     ) -> Result<Self, PromiseRefusal> {
-        let last_counter = self.met.map_or(0, |start| start.counter);
+        let last_counter = self.accepted_start.map_or(0, |start| start.counter);
         self.accept_current_start(last_counter, starts, take_over)
     }
 
@@ -119,7 +119,7 @@ impl Promises {
 
         if appointment.has_lapsed(validators, certified_epoch) {
             Self {
-                met: earlier_start,
+                accepted_start: earlier_start,
                 generation: earlier_generation,
                 ..Self::default()
             }
@@ -144,7 +144,9 @@ impl Promises {
         starts: &[RegistryStart],
         take_over: bool,
     ) -> Result<Self, PromiseRefusal> {
-        let is_same_store = self.met.is_none_or(|start| starts.contains(&start));
+        let is_same_store = self
+            .accepted_start
+            .is_none_or(|start| starts.contains(&start));
         let replaces_store = take_over && !is_same_store;
         let is_newly_appointed = mandate.generation > self.generation;
         if replaces_store && !is_newly_appointed && !mutant!(TakeOverUnappointed) {
@@ -177,7 +179,7 @@ impl Promises {
         // provisional themselves.
         let fallback = match self.provisional {
             Some((_, earlier_fallback)) => earlier_fallback,
-            None => (self.met, self.generation),
+            None => (self.accepted_start, self.generation),
         };
         let provisional = mandate
             .unanchored
@@ -205,7 +207,7 @@ impl Promises {
 
         // A store that lacks the start which this node last accepted is an old copy, or another
         // store altogether. Only a takeover lets such a store replace the previous one.
-        if let Some(accepted_start) = self.met
+        if let Some(accepted_start) = self.accepted_start
             && !take_over
             && !starts.contains(&accepted_start)
         {
@@ -213,7 +215,7 @@ impl Promises {
         }
 
         Ok(Self {
-            met: Some(*current_start),
+            accepted_start: Some(*current_start),
             ..self
         })
     }
@@ -223,18 +225,18 @@ impl Promises {
     /// # Errors
     /// When the ballot is of another start, too far ahead, or below the promised one.
     pub fn check(&self, ballot: &Ballot) -> Result<(), PromiseRefusal> {
-        if self.met != Some(ballot.start) {
+        if self.accepted_start != Some(ballot.start) {
             return Err(PromiseRefusal::OtherStart(*ballot));
         }
 
         // Each start numbers its attempts from the beginning.
-        let last_attempt = match self.promised {
+        let last_attempt = match self.promised_ballot {
             Some(promised) if promised.start == ballot.start => promised.attempt,
             _ => 0,
         };
         check_counter_step(ballot.attempt, last_attempt)?;
 
-        if let Some(promised) = self.promised
+        if let Some(promised) = self.promised_ballot
             && *ballot < promised
         {
             return Err(PromiseRefusal::BallotTooLow {
@@ -252,7 +254,7 @@ impl Promises {
     pub fn promise(self, ballot: &Ballot) -> Result<Self, PromiseRefusal> {
         self.check(ballot)?;
         Ok(Self {
-            promised: Some(*ballot),
+            promised_ballot: Some(*ballot),
             ..self
         })
     }
@@ -288,7 +290,9 @@ mod tests {
         let copy = [a, start(2, 7), start(3, 8), start(9, 9)];
         let none = Promises::default();
         let met = |promises: Promises, starts: &[RegistryStart], take_over| {
-            promises.accept_registry(starts, take_over).map(|p| p.met)
+            promises
+                .accept_registry(starts, take_over)
+                .map(|p| p.accepted_start)
         };
         assert_eq!(met(none, &[a], false), Ok(Some(a)));
         let after_a = none.accept_registry(&[a], false).unwrap();
@@ -323,7 +327,7 @@ mod tests {
         assert_eq!(promised.check(&ballot(a, 2)), Ok(()));
         assert_eq!(promised.check(&ballot(a, 3)), Ok(()));
         assert_eq!(
-            promised.promised,
+            promised.promised_ballot,
             Some(ballot(a, 2)),
             "to look is not to promise"
         );
@@ -359,7 +363,7 @@ mod tests {
             let met = node
                 .accept_registry_with_offline_keys(mandate(1), &[above], true)
                 .unwrap();
-            assert_eq!((met.met, met.generation), (Some(above), 1));
+            assert_eq!((met.accepted_start, met.generation), (Some(above), 1));
         }
     }
 
@@ -368,7 +372,8 @@ mod tests {
         let (a, far) = (start(5, 1), start(5 + MAX_COUNTER_STEP, 2));
         let met = Promises::default().accept_registry(&[a], false).unwrap();
         assert_eq!(
-            met.accept_registry(&[a, far], false).map(|p| p.met),
+            met.accept_registry(&[a, far], false)
+                .map(|p| p.accepted_start),
             Ok(Some(far))
         );
         for counter in [6 + MAX_COUNTER_STEP, u64::MAX] {

@@ -2,7 +2,7 @@
 //!
 //! Each header names the hash of its parent, and commits to its own transactions, requests and
 //! receipts. So the source of old blocks need not be trusted, and no signature is needed to prove
-//! them. A block's hash does not cover its certificate, though: see [`Certificates`].
+//! them. A block's hash does not cover its certificate, though: see [`CertificateVerification`].
 
 use std::{
     hash::{BuildHasher, RandomState},
@@ -14,13 +14,13 @@ use axolotl_common::{BlockProof, Hash, Height, ValidatorSet};
 use axolotl_ledger::{Block, BlockError, ChainSpec, Cores, Receipt, Transaction, Tx};
 
 use super::{
-    Replacement, StorageError,
+    StorageError, UnverifiedBlock,
     error::RepairFault,
-    follow::{Follower, has_body},
+    follow::{EpochFollower, body_matches_header},
 };
-use crate::epochs::is_signed;
+use crate::epochs::is_signed_by_authority;
 
-/// Under [`Certificates::Sampled`], one in this many certificates has its signatures verified. That
+/// Under [`CertificateVerification::Sampled`], one in this many certificates has its signatures verified. That
 /// adds a few per cent to the cost of an empty block.
 const CERTIFICATE_SAMPLE_STRIDE: u64 = 256;
 /// Bytes of blocks to verify that justify one more thread.
@@ -29,9 +29,9 @@ const BYTES_PER_CORE: usize = 64 << 10;
 /// Selects the certificates of old blocks whose signatures are verified. In either mode, the
 /// signers of every certificate must be a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Certificates {
+pub(super) enum CertificateVerification {
     /// Every certificate.
-    Verified,
+    All,
     /// A random sample, which exposes a source that forges many certificates. The others are
     /// verified when they are [used](crate::certificates).
     Sampled,
@@ -46,45 +46,45 @@ pub(super) struct LowestBlock {
 
 /// Verifies blocks from newer to older ones, across any number of epochs.
 #[derive(Debug)]
-pub(super) struct Ancestry {
+pub(super) struct AncestryVerifier {
     spec: Arc<ChainSpec>,
     /// The validators of each epoch, with the first height that they governed, in ascending order.
-    sets: Vec<(Height, ValidatorSet)>,
-    /// Heights of the blocks that begin epochs. The [`Follower`] has verified their proofs.
-    known: Vec<u64>,
+    validator_sets: Vec<(Height, ValidatorSet)>,
+    /// Heights of the blocks that begin epochs. The [`EpochFollower`] has verified their proofs.
+    epoch_block_heights: Vec<u64>,
     cores: Cores,
-    certificates: Certificates,
+    certificates: CertificateVerification,
     /// Whether the sender of every transaction is recovered from its signature.
     with_senders: bool,
 }
 
 /// An old block that is proven to belong to this chain.
 #[derive(Debug)]
-pub(super) struct Verified {
+pub(super) struct VerifiedOldBlock {
     pub(super) block: Block,
     /// Whether every transaction has its real sender. Otherwise only contract creations do.
     pub(super) has_senders: bool,
     pub(super) hash: B256,
     /// The encoded block, to be written to the block log. `None` if the log already holds the block
     /// with its receipts.
-    pub(super) bytes: Option<Bytes>,
+    pub(super) bytes_to_log: Option<Bytes>,
     pub(super) proof: BlockProof,
     /// `None` if the source did not have the receipts.
     pub(super) receipts: Option<Vec<Receipt>>,
 }
 
-impl Ancestry {
+impl AncestryVerifier {
     /// Creates a verifier that knows only the first epoch. `follower` must be at the genesis.
     pub(super) fn new(
         spec: Arc<ChainSpec>,
-        follower: &Follower,
-        certificates: Certificates,
+        follower: &EpochFollower,
+        certificates: CertificateVerification,
     ) -> Self {
         let genesis_validators = ValidatorSet::clone(&follower.tip().head.validators);
         Self {
-            sets: vec![(spec.origin().first_block(), genesis_validators)],
+            validator_sets: vec![(spec.origin().first_block(), genesis_validators)],
             spec,
-            known: Vec::new(),
+            epoch_block_heights: Vec::new(),
             cores: Cores::available(),
             certificates,
             with_senders: false,
@@ -99,17 +99,17 @@ impl Ancestry {
         }
     }
 
-    pub(super) fn certificates(&self) -> Certificates {
+    pub(super) fn certificates(&self) -> CertificateVerification {
         self.certificates
     }
 
     /// Returns the height of the highest known block that begins an epoch.
-    pub(super) fn last_noted(&self) -> Option<u64> {
-        self.known.last().copied()
+    pub(super) fn last_epoch_block(&self) -> Option<u64> {
+        self.epoch_block_heights.last().copied()
     }
 
     /// Adds the epoch that begins with the block that `follower` has just verified.
-    pub(super) fn note(&mut self, follower: &Follower) {
+    pub(super) fn add_epoch(&mut self, follower: &EpochFollower) {
         let head = &follower.tip().head;
 
         // A record between two blocks already governs the upper block, which carries the record. So
@@ -118,15 +118,16 @@ impl Ancestry {
             .previous_validators
             .as_ref()
             .unwrap_or(&head.validators);
-        let last_listed_epoch = self.sets.last().map(|(_, set)| set.epoch());
+        let last_listed_epoch = self.validator_sets.last().map(|(_, set)| set.epoch());
         if head.certificate.is_some() && last_listed_epoch != Some(deciding_validators.epoch()) {
-            self.sets
+            self.validator_sets
                 .push((head.height(), ValidatorSet::clone(deciding_validators)));
         }
 
         let next_validators = ValidatorSet::clone(&head.validators);
-        self.sets.push((head.height().next(), next_validators));
-        self.known.push(head.header.number);
+        self.validator_sets
+            .push((head.height().next(), next_validators));
+        self.epoch_block_heights.push(head.header.number);
     }
 
     /// Verifies `blocks`, which are in ascending order and end with the parent of `lowest`. Returns
@@ -139,9 +140,9 @@ impl Ancestry {
     pub(super) fn verify(
         &self,
         mut lowest: LowestBlock,
-        blocks: &[Replacement],
+        blocks: &[UnverifiedBlock],
         local_proof: &(dyn Fn(Height) -> Option<BlockProof> + Sync),
-    ) -> Result<(Vec<Verified>, LowestBlock), StorageError> {
+    ) -> Result<(Vec<VerifiedOldBlock>, LowestBlock), StorageError> {
         let top = lowest.height;
         let descending_heights = (1..).map(|depth| Height(top.0.saturating_sub(depth)));
         let newest_first: Vec<_> = descending_heights.zip(blocks.iter().rev()).collect();
@@ -155,9 +156,9 @@ impl Ancestry {
         let total_bytes = blocks.iter().map(|received| received.block.len()).sum();
         let cores = self.cores.for_work(total_bytes, BYTES_PER_CORE);
         let outcomes = cores.map(&newest_first, |(height, received)| {
-            let verify_signatures = self.certificates == Certificates::Verified
+            let verify_signatures = self.certificates == CertificateVerification::All
                 || height.0 % stride == sampled_remainder;
-            let block = decode(&self.spec, &received.block, self.with_senders)?;
+            let block = decode_final_block(&self.spec, &received.block, self.with_senders)?;
             let hash = block.hash();
             let checked = self.check_block(
                 *height,
@@ -197,20 +198,20 @@ impl Ancestry {
         height: Height,
         block: Block,
         hash: B256,
-        received: &Replacement,
+        received: &UnverifiedBlock,
         local_proof: &dyn Fn(Height) -> Option<BlockProof>,
         verify_signatures: bool,
-    ) -> Result<Verified, RepairFault> {
+    ) -> Result<VerifiedOldBlock, RepairFault> {
         if block.header.number != height.0 {
             return Err(RepairFault::OtherBlock(hash));
         }
-        if !has_body(&block) {
+        if !body_matches_header(&block) {
             return Err(RepairFault::OtherBody);
         }
 
         // For a block that begins an epoch, prefer the proof that this node has already verified
         // and stored to the proof from the source.
-        let begins_epoch = self.known.binary_search(&height.0).is_ok();
+        let begins_epoch = self.epoch_block_heights.binary_search(&height.0).is_ok();
         let stored_proof = if begins_epoch {
             local_proof(height)
         } else {
@@ -226,12 +227,12 @@ impl Ancestry {
             self.check_proof(&proof, begins_epoch, verify_signatures)?;
         }
 
-        Ok(Verified {
-            receipts: received.receipts_of(&block)?,
+        Ok(VerifiedOldBlock {
+            receipts: received.verified_receipts(&block)?,
             has_senders: self.with_senders,
             block,
             hash,
-            bytes: Some(received.block.clone()),
+            bytes_to_log: Some(received.block.clone()),
             proof,
         })
     }
@@ -246,11 +247,11 @@ impl Ancestry {
     ) -> Result<(), RepairFault> {
         let height = proof.height();
         let started_epochs = self
-            .sets
+            .validator_sets
             .partition_point(|(first_height, _)| *first_height <= height);
         let (_, validators) = started_epochs
             .checked_sub(1)
-            .and_then(|index| self.sets.get(index))
+            .and_then(|index| self.validator_sets.get(index))
             .ok_or(RepairFault::OtherProof)?;
 
         match proof {
@@ -264,8 +265,10 @@ impl Ancestry {
             BlockProof::Record(signed) => {
                 // Following the epochs has already shown that one begins at this block, so only the
                 // authority's signature on the adopting record is left to check.
-                let known_sets = self.sets.iter().map(|(_, set)| set);
-                if !begins_epoch || !is_signed(&self.spec, validators, known_sets, signed) {
+                let known_sets = self.validator_sets.iter().map(|(_, set)| set);
+                if !begins_epoch
+                    || !is_signed_by_authority(&self.spec, validators, known_sets, signed)
+                {
                     return Err(RepairFault::OtherProof);
                 }
             }
@@ -276,7 +279,7 @@ impl Ancestry {
 
 /// Decodes a final block. Recovering senders is slow, so unless `recover_all_senders` is set, only
 /// contract creations get their real sender, and other transactions the zero address.
-pub(super) fn decode(
+pub(super) fn decode_final_block(
     spec: &ChainSpec,
     bytes: &[u8],
     recover_all_senders: bool,

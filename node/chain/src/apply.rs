@@ -10,11 +10,13 @@ use axolotl_ledger::{
     Block, BlockError, ExecutedBlock, ExecutionError, InvalidBlock, Tx, Unlimited,
 };
 
-use crate::{Activated, Chain, FatalFault, RawBlock, RecordError, ReplayError, StorageError};
+use crate::{
+    Chain, FatalFault, RawBlock, RecordActivation, RecordError, ReplayError, StorageError,
+};
 
 /// Why a block was not imported. The source of the block is at fault.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Rejection {
+pub enum ImportRejection {
     /// Blocks before it are missing.
     #[error("a gap before height {0}")]
     Gap(Height),
@@ -59,10 +61,10 @@ pub enum Rejection {
 }
 
 /// The result of decoding a final block (outer error) and executing it on the tip (inner error).
-pub type Execution = Result<Result<ExecutedBlock, ExecutionError>, BlockError>;
+pub type FinalBlockExecution = Result<Result<ExecutedBlock, ExecutionError>, BlockError>;
 
 /// The transactions of the block that was imported, or why it was rejected.
-type ImportOutcome = Result<Vec<Tx>, Rejection>;
+type ImportOutcome = Result<Vec<Tx>, ImportRejection>;
 
 /// Verifies and applies blocks that are already final. Returned by [`Chain::importer`].
 #[derive(Clone, Copy, Debug)]
@@ -82,7 +84,7 @@ impl BlockImporter<'_> {
     pub fn apply(
         &self,
         raw: &RawBlock,
-        execute: impl FnOnce(&B256) -> Execution,
+        execute: impl FnOnce(&B256) -> FinalBlockExecution,
     ) -> Result<ImportOutcome, StorageError> {
         let height = raw.proof.height();
         let next_height = self.chain.tip().height().next();
@@ -90,7 +92,7 @@ impl BlockImporter<'_> {
             return Ok(Ok(Vec::new()));
         }
         if height > next_height {
-            return Ok(Err(Rejection::Gap(height)));
+            return Ok(Err(ImportRejection::Gap(height)));
         }
 
         for signed in &raw.records {
@@ -106,7 +108,7 @@ impl BlockImporter<'_> {
                 // already in force. Only a tip that has moved shows that the block was applied.
                 let outcome = self.apply_record(height, signed, Some(&raw.block))?;
                 if outcome.is_ok() && self.chain.tip().height() != height {
-                    return Ok(Err(Rejection::NotAdopted(height)));
+                    return Ok(Err(ImportRejection::NotAdopted(height)));
                 }
                 Ok(outcome)
             }
@@ -135,11 +137,11 @@ impl BlockImporter<'_> {
         adopted_block: Option<&[u8]>,
     ) -> Result<ImportOutcome, StorageError> {
         match self.chain.recovery().activate(signed, adopted_block) {
-            Ok(Activated::Now {
+            Ok(RecordActivation::TookEffect {
                 adopted: Some(stored),
             }) => Ok(Ok(stored.block.transactions.clone())),
             Ok(_) => Ok(Ok(Vec::new())),
-            Err(RecordError::Rejected(why)) => Ok(Err(Rejection::Record { height, why })),
+            Err(RecordError::Rejected(why)) => Ok(Err(ImportRejection::Record { height, why })),
             Err(RecordError::Storage(error)) => Err(error),
         }
     }
@@ -148,19 +150,19 @@ impl BlockImporter<'_> {
     fn apply_decided(
         &self,
         certificate: &CommitCertificate,
-        execute: impl FnOnce(&B256) -> Execution,
+        execute: impl FnOnce(&B256) -> FinalBlockExecution,
     ) -> Result<ImportOutcome, StorageError> {
         let height = certificate.height;
         let proven_hash = B256::from(certificate.block.0);
         let spec = self.chain.spec();
         if let Err(why) = certificate.verify(&spec.chain, &self.chain.tip().validators) {
-            return Ok(Err(Rejection::Certificate { height, why }));
+            return Ok(Err(ImportRejection::Certificate { height, why }));
         }
 
         let execution_result = match execute(&proven_hash) {
             Ok(result) => result,
             Err(why) => {
-                return Ok(Err(Rejection::Undecodable {
+                return Ok(Err(ImportRejection::Undecodable {
                     height,
                     why: why.into(),
                 }));
@@ -168,11 +170,11 @@ impl BlockImporter<'_> {
         };
         let executed = match execution_result {
             Ok(executed) if executed.hash == proven_hash => executed,
-            Ok(_) => return Ok(Err(Rejection::OtherBlock(height))),
+            Ok(_) => return Ok(Err(ImportRejection::OtherBlock(height))),
             // Blame the source, which may have sent a false body with the certified header. If the
             // block itself is invalid, the copies from all other sources will fail too.
             Err(ExecutionError::Invalid(why)) => {
-                return Ok(Err(Rejection::Invalid {
+                return Ok(Err(ImportRejection::Invalid {
                     height,
                     why: why.into(),
                 }));

@@ -16,10 +16,10 @@ use axolotl_storage::{
 };
 
 use super::{
-    Chain, Inner, Replacement, StorageError,
-    ancestry::{Ancestry, Certificates, LowestBlock, Verified},
+    Chain, SharedChainState, StorageError, UnverifiedBlock,
+    ancestry::{AncestryVerifier, CertificateVerification, LowestBlock, VerifiedOldBlock},
     error::RepairFault,
-    follow::{Follower, begins_epoch},
+    follow::{EpochFollower, begins_epoch},
     priority::at_low_priority,
 };
 
@@ -34,11 +34,11 @@ const MAX_LOGGED_BATCH_BYTES: u64 = 32 << 20;
 #[derive(Debug)]
 pub struct Backfill {
     chain: Chain,
-    ancestry: Ancestry,
+    ancestry: AncestryVerifier,
     /// The chain's oldest block, as this backfill last read or wrote it.
     oldest: LowestBlock,
     /// The verified blocks directly below the oldest block that are not written yet, newest first.
-    verified: Vec<Verified>,
+    unwritten_blocks: Vec<VerifiedOldBlock>,
 }
 
 impl Backfill {
@@ -48,18 +48,21 @@ impl Backfill {
     /// # Errors
     /// If the log is damaged, so that a block cannot be read or does not follow from earlier ones.
     pub fn new(chain: Chain) -> Result<Self, StorageError> {
-        Self::with(chain, Certificates::Sampled)
+        Self::with_certificate_verification(chain, CertificateVerification::Sampled)
     }
 
     /// Starts a backfill like [`Self::new`], with a choice of which certificates are verified.
-    pub(super) fn with(chain: Chain, certificates: Certificates) -> Result<Self, StorageError> {
-        let mut follower = Follower::new(chain.spec().clone());
-        let mut ancestry = Ancestry::new(chain.spec().clone(), &follower, certificates)
-            .with_senders(chain.inner.layers.store().has_addresses());
+    pub(super) fn with_certificate_verification(
+        chain: Chain,
+        certificates: CertificateVerification,
+    ) -> Result<Self, StorageError> {
+        let mut follower = EpochFollower::new(chain.spec().clone());
+        let mut ancestry = AncestryVerifier::new(chain.spec().clone(), &follower, certificates)
+            .with_senders(chain.shared.layers.store().has_addresses());
 
-        let base = chain.inner.layers.base();
+        let base = chain.shared.layers.base();
         loop {
-            let after = ancestry.last_noted().unwrap_or(0);
+            let after = ancestry.last_epoch_block().unwrap_or(0);
             let epoch_heights = base.epoch_blocks(after, EPOCH_BLOCKS_PER_LOOKUP)?;
             if epoch_heights.is_empty() {
                 break;
@@ -70,19 +73,19 @@ impl Backfill {
                     height: Height(height),
                     why,
                 };
-                let Some(raw) = chain.inner.raw_block(Height(height))? else {
+                let Some(raw) = chain.shared.raw_block(Height(height))? else {
                     return Err(refused(RepairFault::OtherBody));
                 };
                 if let Err(why) = follower.follow(&raw) {
                     tracing::error!(%height, %why, "cannot follow the chain's epochs");
                     return Err(refused(RepairFault::OtherProof));
                 }
-                ancestry.note(&follower);
+                ancestry.add_epoch(&follower);
             }
         }
 
         let height = chain.oldest_block();
-        let parent_hash = parent_hash_of(&chain.inner, height)?;
+        let parent_hash = parent_hash_of(&chain.shared, height)?;
         Ok(Self {
             oldest: LowestBlock {
                 height,
@@ -90,7 +93,7 @@ impl Backfill {
             },
             chain,
             ancestry,
-            verified: Vec::new(),
+            unwritten_blocks: Vec::new(),
         })
     }
 
@@ -102,7 +105,7 @@ impl Backfill {
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn take_own(&mut self, floor: Height) -> Result<bool, StorageError> {
+    pub fn add_logged_blocks(&mut self, floor: Height) -> Result<bool, StorageError> {
         let floor = floor.max(self.chain.origin().first_block());
         let mut lowest = self.lowest_verified();
         let mut batch = Vec::new();
@@ -114,7 +117,7 @@ impl Backfill {
         {
             // Stop at the first block that is missing, damaged or incomplete: it must be fetched.
             let height = Height(lowest.height.0 - 1);
-            let stored = match self.chain.inner.stored(height) {
+            let stored = match self.chain.shared.read_block(height) {
                 Ok(Some(stored)) => stored,
                 Ok(None) | Err(StorageError::Damaged { .. }) => break,
                 Err(error) => return Err(error),
@@ -140,8 +143,8 @@ impl Backfill {
             // not count as having lost them, so it gets here, and is logged again with receipts.
             let must_log_again =
                 begins_epoch(&stored.block.header, &proof) && transactions.is_empty();
-            batch.push(Verified {
-                bytes: must_log_again.then(|| stored.block.encode().into()),
+            batch.push(VerifiedOldBlock {
+                bytes_to_log: must_log_again.then(|| stored.block.encode().into()),
                 block: stored.block,
                 has_senders: true,
                 hash: stored.hash,
@@ -150,16 +153,16 @@ impl Backfill {
             });
         }
 
-        self.verified.append(&mut batch);
+        self.unwritten_blocks.append(&mut batch);
         self.write()
     }
 
     /// Returns the heights to fetch next, at most `max_blocks` of them. The range ends above any
-    /// block that [`Backfill::take_own`] may add afterwards.
+    /// block that [`Backfill::add_logged_blocks`] may add afterwards.
     ///
     /// Returns `None` if the chain holds all blocks from `floor` on, or if another state sync or
     /// pruning has moved the chain's oldest block, which ends this backfill.
-    pub fn wanted(&self, max_blocks: u64, floor: Height) -> Option<RangeInclusive<u64>> {
+    pub fn heights_to_fetch(&self, max_blocks: u64, floor: Height) -> Option<RangeInclusive<u64>> {
         if self.chain.oldest_block() != self.oldest.height {
             return None;
         }
@@ -172,7 +175,7 @@ impl Backfill {
         let lowest_allowed = floor.max(last.saturating_sub(max_blocks - 1));
 
         let is_logged_with_receipts = |height: &u64| {
-            let read = self.chain.inner.blocks.read(Height(*height));
+            let read = self.chain.shared.block_log.read(Height(*height));
             matches!(read, Ok(Some(record)) if record.encoded_receipts().is_some())
         };
         let highest_logged = (lowest_allowed..last).rev().find(is_logged_with_receipts);
@@ -182,7 +185,7 @@ impl Backfill {
 
     /// Returns the lowest block that is either held, or verified and waiting to be written.
     fn lowest_verified(&self) -> LowestBlock {
-        let Some(unwritten) = self.verified.last() else {
+        let Some(unwritten) = self.unwritten_blocks.last() else {
             return self.oldest;
         };
         LowestBlock {
@@ -198,32 +201,32 @@ impl Backfill {
     /// # Errors
     /// [`StorageError::Repair`] if a block does not belong to this chain, or its proof is invalid.
     /// Nothing is changed then.
-    pub fn verify(&mut self, blocks: &[Replacement]) -> Result<(), StorageError> {
-        let inner = &self.chain.inner;
+    pub fn verify(&mut self, blocks: &[UnverifiedBlock]) -> Result<(), StorageError> {
+        let inner = &self.chain.shared;
         let local_proof = |height: Height| Some(inner.raw_block(height).ok()??.proof);
         let lowest = self.lowest_verified();
 
         let (mut verified_blocks, _) =
             at_low_priority(|| self.ancestry.verify(lowest, blocks, &local_proof))??;
-        self.verified.append(&mut verified_blocks);
+        self.unwritten_blocks.append(&mut verified_blocks);
         Ok(())
     }
 
     /// Adds the verified blocks to the chain. Returns `false` if there are none, or if the chain's
-    /// oldest block has moved meanwhile (see [`Backfill::wanted`]).
+    /// oldest block has moved meanwhile (see [`Backfill::heights_to_fetch`]).
     ///
     /// # Errors
     /// If the disk fails.
     pub fn write(&mut self) -> Result<bool, StorageError> {
         let new_oldest = self.lowest_verified();
-        let mut blocks = std::mem::take(&mut self.verified);
+        let mut blocks = std::mem::take(&mut self.unwritten_blocks);
         if blocks.is_empty() {
             return Ok(false);
         }
         blocks.reverse();
 
         let were_added = add_older_blocks(
-            &self.chain.inner,
+            &self.chain.shared,
             self.oldest.height,
             new_oldest.height,
             &blocks,
@@ -239,17 +242,17 @@ impl Backfill {
     ///
     /// # Errors
     /// As [`Backfill::verify`] and [`Backfill::write`].
-    pub fn add(&mut self, blocks: &[Replacement]) -> Result<(), StorageError> {
+    pub fn add(&mut self, blocks: &[UnverifiedBlock]) -> Result<(), StorageError> {
         self.verify(blocks)?;
         self.write().map(drop)
     }
 }
 
 /// Returns the parent hash of the chain's block at `height`.
-fn parent_hash_of(inner: &Inner, height: Height) -> Result<B256, StorageError> {
+fn parent_hash_of(inner: &SharedChainState, height: Height) -> Result<B256, StorageError> {
     let Some(raw) = inner.raw_block(height)? else {
         // The chain has no block above the genesis yet.
-        return Ok(inner.genesis.hash);
+        return Ok(inner.genesis_block.hash);
     };
 
     let refused = |why: RepairFault| StorageError::Repair { height, why };
@@ -262,23 +265,25 @@ fn parent_hash_of(inner: &Inner, height: Height) -> Result<B256, StorageError> {
 ///
 /// Returns `false`, and does nothing, if the chain's oldest block is no longer `expected_oldest`.
 fn add_older_blocks(
-    inner: &Inner,
+    inner: &SharedChainState,
     expected_oldest: Height,
     new_oldest: Height,
-    blocks: &[Verified],
-    certificates: Certificates,
+    blocks: &[VerifiedOldBlock],
+    certificates: CertificateVerification,
 ) -> Result<bool, StorageError> {
-    inner.check()?;
-    let _oldest_guard = inner.oldest_moves.lock();
-    if inner.blocks.oldest() != expected_oldest {
+    inner.ensure_not_failed()?;
+    let _oldest_guard = inner.oldest_block_lock.lock();
+    if inner.block_log.oldest() != expected_oldest {
         return Ok(false);
     }
 
     // Mark unverified certificates and missing receipts before the blocks are logged. After a
     // crash, backfill takes logged blocks as they are, and would not mark them.
-    let marks = inner.blocks.marks();
-    let logs_unverified_certificates = certificates == Certificates::Sampled
-        && blocks.iter().any(|verified| verified.bytes.is_some());
+    let marks = inner.block_log.marks();
+    let logs_unverified_certificates = certificates == CertificateVerification::Sampled
+        && blocks
+            .iter()
+            .any(|verified| verified.bytes_to_log.is_some());
     if logs_unverified_certificates {
         marks.note_unverified(expected_oldest)?;
     }
@@ -296,16 +301,16 @@ fn add_older_blocks(
 
         // An earlier backfill may have indexed the block, and crashed before it lowered the oldest
         // block.
-        let is_indexed = inner.blocks.has(Height(height))?
-            && inner.layers.block(&verified.hash)? == Some(height);
+        let is_indexed = inner.block_log.has(Height(height))?
+            && inner.layers.height_of(&verified.hash)? == Some(height);
 
-        if let Some(bytes) = &verified.bytes {
+        if let Some(bytes) = &verified.bytes_to_log {
             let senders: Vec<_> = if verified.has_senders {
                 transactions.iter().map(|tx| tx.sender()).collect()
             } else {
                 Vec::new()
             };
-            inner.blocks.append(&NewBlock {
+            inner.block_log.append(&NewBlock {
                 height: Height(height),
                 block: bytes,
                 proof: &verified.proof,
@@ -326,12 +331,12 @@ fn add_older_blocks(
         }
 
         // The cache may still have the version without receipts that state sync has logged.
-        inner.cache.lock().remove(height);
+        inner.block_cache.lock().remove(height);
     }
 
     // Lower the oldest block last, when both the blocks and their index entries are durable.
-    inner.blocks.sync()?;
+    inner.block_log.sync()?;
     inner.write_store(|store| store.add_index(&index_entries))?;
-    inner.blocks.set_oldest(new_oldest)?;
+    inner.block_log.set_oldest(new_oldest)?;
     Ok(true)
 }

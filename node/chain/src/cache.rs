@@ -20,7 +20,7 @@ const LOG_BYTES: usize = 160;
 const BLOCK_BYTES: usize = 2 << 10;
 /// Number of consecutive partial reads of one block after which the block is cached. Together they
 /// cost about as much as decoding the whole block.
-pub(super) const HOT_READS: u32 = 16;
+pub(super) const PARTIAL_READS_BEFORE_CACHING: u32 = 16;
 
 /// Returns the approximate memory of a decoded block.
 fn approximate_bytes(stored: &StoredBlock) -> usize {
@@ -51,9 +51,9 @@ fn approximate_bytes(stored: &StoredBlock) -> usize {
 #[derive(Debug)]
 struct CachedBlock {
     block: Arc<StoredBlock>,
-    size: usize,
+    size_bytes: usize,
     /// Value of the cache's access counter when the block was last read or inserted.
-    used: u64,
+    last_access: u64,
 }
 
 /// An LRU cache with a limit in bytes. The most recently used block stays even if it exceeds the
@@ -61,12 +61,12 @@ struct CachedBlock {
 #[derive(Debug)]
 pub(super) struct BlockCache {
     max_bytes: usize,
-    bytes: usize,
+    used_bytes: usize,
     /// Counts lookups and insertions, to order the blocks by their last use.
-    clock: u64,
-    entries: HashMap<u64, CachedBlock>,
+    access_counter: u64,
+    blocks_by_height: HashMap<u64, CachedBlock>,
     /// The first height is the next to be evicted.
-    order: BTreeMap<u64, u64>,
+    heights_by_last_access: BTreeMap<u64, u64>,
     last_partially_read_height: u64,
     consecutive_partial_reads: u32,
 }
@@ -75,10 +75,10 @@ impl BlockCache {
     pub(super) fn new(max_bytes: usize) -> Self {
         Self {
             max_bytes,
-            bytes: 0,
-            clock: 0,
-            entries: HashMap::new(),
-            order: BTreeMap::new(),
+            used_bytes: 0,
+            access_counter: 0,
+            blocks_by_height: HashMap::new(),
+            heights_by_last_access: BTreeMap::new(),
             last_partially_read_height: 0,
             consecutive_partial_reads: 0,
         }
@@ -86,11 +86,12 @@ impl BlockCache {
 
     /// Returns the block at a height, and marks it as the most recently used.
     pub(super) fn get(&mut self, height: u64) -> Option<Arc<StoredBlock>> {
-        self.clock += 1;
-        let cached = self.entries.get_mut(&height)?;
-        self.order.remove(&cached.used);
-        cached.used = self.clock;
-        self.order.insert(self.clock, height);
+        self.access_counter += 1;
+        let cached = self.blocks_by_height.get_mut(&height)?;
+        self.heights_by_last_access.remove(&cached.last_access);
+        cached.last_access = self.access_counter;
+        self.heights_by_last_access
+            .insert(self.access_counter, height);
         Some(Arc::clone(&cached.block))
     }
 
@@ -104,8 +105,8 @@ impl BlockCache {
         };
 
         self.last_partially_read_height = height;
-        self.consecutive_partial_reads = reads % HOT_READS;
-        reads == HOT_READS
+        self.consecutive_partial_reads = reads % PARTIAL_READS_BEFORE_CACHING;
+        reads == PARTIAL_READS_BEFORE_CACHING
     }
 
     /// Adds or replaces a block, and evicts the least recently used ones that no longer fit.
@@ -113,19 +114,20 @@ impl BlockCache {
         let height = block.block.header.number;
         self.remove(height);
 
-        self.clock += 1;
+        self.access_counter += 1;
         let size_bytes = approximate_bytes(&block);
         let cached = CachedBlock {
             block,
-            size: size_bytes,
-            used: self.clock,
+            size_bytes,
+            last_access: self.access_counter,
         };
-        self.order.insert(self.clock, height);
-        self.entries.insert(height, cached);
-        self.bytes += size_bytes;
+        self.heights_by_last_access
+            .insert(self.access_counter, height);
+        self.blocks_by_height.insert(height, cached);
+        self.used_bytes += size_bytes;
 
-        while self.bytes > self.max_bytes && self.entries.len() > 1 {
-            match self.order.first_key_value() {
+        while self.used_bytes > self.max_bytes && self.blocks_by_height.len() > 1 {
+            match self.heights_by_last_access.first_key_value() {
                 Some((_, least_recently_used)) => self.remove(*least_recently_used),
                 None => break,
             }
@@ -133,14 +135,14 @@ impl BlockCache {
     }
 
     pub(super) fn remove(&mut self, height: u64) {
-        if let Some(cached) = self.entries.remove(&height) {
-            self.order.remove(&cached.used);
-            self.bytes -= cached.size;
+        if let Some(cached) = self.blocks_by_height.remove(&height) {
+            self.heights_by_last_access.remove(&cached.last_access);
+            self.used_bytes -= cached.size_bytes;
         }
     }
 
     /// Returns the number of cached blocks, and their size in bytes.
     pub(super) fn usage(&self) -> (usize, usize) {
-        (self.entries.len(), self.bytes)
+        (self.blocks_by_height.len(), self.used_bytes)
     }
 }

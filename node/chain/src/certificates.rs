@@ -11,17 +11,17 @@ use axolotl_storage::block_log::RecordFault;
 use super::{Chain, StorageError, follow::begins_epoch};
 
 /// Verifies the proofs that are stored with blocks.
-pub(super) struct ProofCheck<'a> {
+pub(super) struct StoredProofVerifier<'a> {
     chain: &'a Chain,
     /// The validators of the last verified certificate. The next one usually has the same.
-    validators: Option<ValidatorSet>,
+    cached_validators: Option<ValidatorSet>,
 }
 
-impl<'a> ProofCheck<'a> {
+impl<'a> StoredProofVerifier<'a> {
     pub(super) fn new(chain: &'a Chain) -> Self {
         Self {
             chain,
-            validators: None,
+            cached_validators: None,
         }
     }
 
@@ -30,12 +30,12 @@ impl<'a> ProofCheck<'a> {
     /// # Errors
     /// [`StorageError::Damaged`] if the proof is invalid, or the block that began its epoch is
     /// damaged.
-    pub(super) fn check(&mut self, block: &[u8], proof: &BlockProof) -> Result<(), StorageError> {
+    pub(super) fn verify(&mut self, block: &[u8], proof: &BlockProof) -> Result<(), StorageError> {
         let chain = self.chain;
         let height = proof.height();
 
         // Among the backfilled blocks, those that begin epochs have had their proofs verified.
-        let is_unverified = height < chain.inner.blocks.marks().unverified_below()
+        let is_unverified = height < chain.shared.block_log.marks().unverified_below()
             && !read_header(block).is_ok_and(|header| begins_epoch(&header, proof));
         if !is_unverified {
             return Ok(());
@@ -46,11 +46,11 @@ impl<'a> ProofCheck<'a> {
 
         // The certificate's own epoch may select the validators, because backfill has checked that
         // it is the epoch of this height.
-        let validators = match self.validators.take() {
+        let validators = match self.cached_validators.take() {
             Some(previous) if previous.epoch() == certificate.epoch => previous,
             _ => chain.epochs().validators_at(height)?,
         };
-        let validators = self.validators.insert(validators);
+        let validators = self.cached_validators.insert(validators);
 
         let result = certificate
             .verify(&chain.spec().chain, validators)
@@ -59,6 +59,6 @@ impl<'a> ProofCheck<'a> {
                 position: 0,
                 why: RecordFault::Certificate(why),
             });
-        chain.inner.note_damage(result)
+        chain.shared.note_if_damaged(result)
     }
 }

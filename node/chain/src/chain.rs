@@ -18,14 +18,15 @@ use tokio::sync::watch;
 
 use super::{
     BlockImporter, ChainIndexes, ChainMetrics, ChainStats, Checkpoints, EpochHistory, GenesisState,
-    Head, Inner, RawBlock, RecoveryRecords, Repairs, Replay, SnapshotFiles, StateSync,
-    StateUnavailable, StorageError, StorageOptions, StoredBlock, certificates::ProofCheck, open,
+    Head, RawBlock, RecoveryRecords, Repairs, ReplayProgress, SharedChainState, SnapshotFiles,
+    StateSync, StateUnavailable, StorageError, StorageOptions, StoredBlock,
+    certificates::StoredProofVerifier, open,
 };
 
 /// A handle of the chain. All clones refer to the same chain.
 #[derive(Clone, Debug)]
 pub struct Chain {
-    pub(super) inner: Arc<Inner>,
+    pub(super) shared: Arc<SharedChainState>,
 }
 
 impl Chain {
@@ -39,48 +40,48 @@ impl Chain {
         spec: Arc<ChainSpec>,
         genesis: impl Into<GenesisState>,
         options: StorageOptions,
-        on_progress: &mut dyn FnMut(Replay),
+        on_progress: &mut dyn FnMut(ReplayProgress),
     ) -> Result<Self, StorageError> {
         let shared = open::open(dir, spec, &genesis.into(), options, on_progress)?;
         Ok(Self {
-            inner: Arc::new(shared),
+            shared: Arc::new(shared),
         })
     }
 
     /// Returns the metrics of the state store.
     pub fn metrics(&self) -> &ChainMetrics {
-        &self.inner.metrics
+        &self.shared.metrics
     }
 
     /// Returns the parameters of the chain, which all its nodes share.
     pub fn spec(&self) -> &Arc<ChainSpec> {
-        &self.inner.spec
+        &self.shared.spec
     }
 
     /// Returns the height of the genesis block.
     pub fn origin(&self) -> Origin {
-        self.inner.spec.origin()
+        self.shared.spec.origin()
     }
 
     /// Returns the last block that is durable and visible.
     pub fn head(&self) -> Arc<Head> {
-        Arc::clone(&self.inner.head.borrow())
+        Arc::clone(&self.shared.head.borrow())
     }
 
     /// Subscribes to changes of the head.
     pub fn subscribe(&self) -> watch::Receiver<Arc<Head>> {
-        self.inner.head.subscribe()
+        self.shared.head.subscribe()
     }
 
     /// Returns the last block that is applied. It may not be durable yet.
     pub fn tip(&self) -> Arc<Head> {
-        self.inner.tip().head
+        self.shared.tip().head
     }
 
     /// Returns the validator sets of the latest epochs, at most
     /// [`MAX_KNOWN_EPOCHS`](axolotl_common::recovery::MAX_KNOWN_EPOCHS). The last one is in force.
-    pub fn sets(&self) -> Arc<ValidatorSets> {
-        self.inner.tip().sets
+    pub fn validator_sets(&self) -> Arc<ValidatorSets> {
+        self.shared.tip().validator_sets
     }
 
     /// Returns how high the block log or a checkpoint reached when the chain was opened.
@@ -88,8 +89,8 @@ impl Chain {
     /// This is above the head if a block was damaged or lost. The node must not vote until its head
     /// is at this height again.
     pub fn logged_height(&self) -> Height {
-        let logged_height = self.inner.logged_height_at_open;
-        let (discarded_epoch, discarded_height) = self.inner.reached;
+        let logged_height = self.shared.logged_height_at_open;
+        let (discarded_epoch, discarded_height) = self.shared.discarded_checkpoint;
 
         // A checkpoint that was discarded in an earlier epoch no longer counts: the chain has
         // either passed its height, or abandoned its blocks.
@@ -108,13 +109,14 @@ impl Chain {
     /// # Errors
     /// Every error is fatal: the process must end.
     pub fn resume_replay(&self) -> Result<bool, StorageError> {
-        self.inner.keep_failure(open::resume_replay(&self.inner))
+        self.shared
+            .remember_if_fatal(open::resume_replay(&self.shared))
     }
 
     /// Returns whether the chain has no state yet, not even that of the genesis. No block can be
     /// built, executed or voted on before [`StateSync::adopt`] or [`Chain::build_state`].
     pub fn lacks_state(&self) -> bool {
-        self.inner.lacks_state()
+        self.shared.lacks_state()
     }
 
     /// Builds the state from the genesis accounts and the blocks in the log, for a node that cannot
@@ -125,9 +127,9 @@ impl Chain {
     /// # Errors
     /// Every error is fatal: the process must end.
     pub fn build_state(&self, genesis: impl Into<GenesisState>) -> Result<(), StorageError> {
-        self.inner.check()?;
-        let result = open::build_state(&self.inner, &genesis.into());
-        self.inner.keep_failure(result)
+        self.shared.ensure_not_failed()?;
+        let result = open::build_state(&self.shared, &genesis.into());
+        self.shared.remember_if_fatal(result)
     }
 
     /// Builds a block on top of the tip.
@@ -140,17 +142,17 @@ impl Chain {
         txs: &mut dyn TxSource,
         limit: &dyn TimeLimit,
     ) -> Result<ExecutedBlock, ExecutionError> {
-        self.inner.on_tip(|tip, state| {
+        self.shared.with_locked_tip(|tip, state| {
             build_block(
-                &self.inner.spec,
+                &self.shared.spec,
                 &tip.header,
                 tip.hash,
                 state,
-                tip.governance(&self.inner.spec, &self.sets()),
+                tip.governance(&self.shared.spec, &self.validator_sets()),
                 attributes,
                 txs,
                 limit,
-                self.inner.cores,
+                self.shared.cores,
             )
         })
     }
@@ -164,7 +166,8 @@ impl Chain {
         block: Block,
         limit: &dyn TimeLimit,
     ) -> Result<ExecutedBlock, ExecutionError> {
-        self.inner.on_tip(|_, _| self.inner.execute(block, limit))
+        self.shared
+            .with_locked_tip(|_, _| self.shared.execute(block, limit))
     }
 
     /// Executes the draft of a block on top of the tip, and fills in the results.
@@ -176,16 +179,16 @@ impl Chain {
         draft: Block,
         limit: &dyn TimeLimit,
     ) -> Result<ExecutedBlock, ExecutionError> {
-        self.inner.on_tip(|tip, state| {
+        self.shared.with_locked_tip(|tip, state| {
             complete_block(
-                &self.inner.spec,
+                &self.shared.spec,
                 &tip.header,
                 tip.hash,
                 state,
-                tip.governance(&self.inner.spec, &self.sets()),
+                tip.governance(&self.shared.spec, &self.validator_sets()),
                 draft,
                 limit,
-                self.inner.cores,
+                self.shared.cores,
             )
         })
     }
@@ -201,9 +204,9 @@ impl Chain {
         block: ExecutedBlock,
         certificate: CommitCertificate,
     ) -> Result<(), StorageError> {
-        self.inner.check()?;
-        let result = self.inner.append(block, certificate.into());
-        self.inner.keep_failure(result)
+        self.shared.ensure_not_failed()?;
+        let result = self.shared.append(block, certificate.into());
+        self.shared.remember_if_fatal(result)
     }
 
     /// Makes all appended blocks durable with one disk sync, and then visible.
@@ -211,25 +214,25 @@ impl Chain {
     /// # Errors
     /// Every error is fatal: the process must end.
     pub fn publish(&self) -> Result<(), StorageError> {
-        self.inner.check()?;
-        let result = self.inner.publish();
-        self.inner.keep_failure(result)
+        self.shared.ensure_not_failed()?;
+        let result = self.shared.publish();
+        self.shared.remember_if_fatal(result)
     }
 
     /// Returns the lowest height from which this node holds every block.
     pub fn oldest_block(&self) -> Height {
-        self.inner.blocks.oldest()
+        self.shared.block_log.oldest()
     }
 
     /// Returns the lowest height whose state can be read.
     pub fn oldest_state(&self) -> Height {
-        Height(self.inner.layers.oldest())
+        Height(self.shared.layers.oldest_height())
     }
 
     /// Returns the height of the first state that this node had. It is above the genesis after
     /// state sync or a restore.
     pub fn first_state(&self) -> Height {
-        Height(self.inner.layers.base().first_state()).max(self.origin().height())
+        Height(self.shared.layers.base().first_state()).max(self.origin().height())
     }
 
     /// Returns the block at a height; `None` if it is above the head or was pruned.
@@ -238,22 +241,22 @@ impl Chain {
     /// [`StorageError::Damaged`] if the block is damaged in the log.
     pub fn block(&self, height: Height) -> Result<Option<Arc<StoredBlock>>, StorageError> {
         if height == self.origin().height() {
-            return Ok(Some(Arc::clone(&self.inner.genesis)));
+            return Ok(Some(Arc::clone(&self.shared.genesis_block)));
         }
         if height > self.head().height() {
             return Ok(None);
         }
-        if let Some(block) = self.inner.cache.lock().get(height.0) {
+        if let Some(block) = self.shared.block_cache.lock().get(height.0) {
             return Ok(Some(block));
         }
 
-        let read_result = self.inner.stored(height);
-        let Some(block) = self.inner.note_damage(read_result)? else {
+        let read_result = self.shared.read_block(height);
+        let Some(block) = self.shared.note_if_damaged(read_result)? else {
             return Ok(None);
         };
 
         let block = Arc::new(block);
-        self.inner.cache.lock().insert(Arc::clone(&block));
+        self.shared.block_cache.lock().insert(Arc::clone(&block));
         Ok(Some(block))
     }
 
@@ -262,7 +265,7 @@ impl Chain {
         if height > self.head().height() {
             return None;
         }
-        self.inner.cache.lock().get(height.0)
+        self.shared.block_cache.lock().get(height.0)
     }
 
     /// Returns the height of the block with this hash, if it is at or below the head.
@@ -270,10 +273,10 @@ impl Chain {
     /// # Errors
     /// When the store fails.
     pub fn height_of(&self, hash: &B256) -> Result<Option<Height>, StorageError> {
-        if *hash == self.inner.genesis.hash {
+        if *hash == self.shared.genesis_block.hash {
             return Ok(Some(self.origin().height()));
         }
-        let height = self.inner.layers.block(hash)?.map(Height);
+        let height = self.shared.layers.height_of(hash)?.map(Height);
         Ok(height.filter(|height| *height <= self.head().height()))
     }
 
@@ -283,8 +286,8 @@ impl Chain {
     /// When the store fails.
     pub fn forks(&self) -> Result<ForkSchedule, StateError> {
         let head = self.head();
-        let genesis_fork = self.inner.spec.rules_at(head.header.timestamp).fork();
-        let schedule = fork_schedule(&self.inner.state_at(head.header.number))?;
+        let genesis_fork = self.shared.spec.rules_at(head.header.timestamp).fork();
+        let schedule = fork_schedule(&self.shared.state_at(head.header.number))?;
         Ok(schedule.as_of(head.height().next(), genesis_fork))
     }
 
@@ -324,18 +327,18 @@ impl Chain {
     pub fn params_above(&self, head: &Head) -> ChainParams {
         match self.params_at(head) {
             Ok(schedule) => schedule.at(head.height().next()),
-            Err(_) => self.inner.spec.genesis_params(),
+            Err(_) => self.shared.spec.genesis_params(),
         }
     }
 
     /// Returns the parameter schedule in the state of `head`, from the cache if possible.
     fn params_at(&self, head: &Head) -> Result<ParamsSchedule, StateError> {
-        let shared = &self.inner;
+        let shared = &self.shared;
         if self.lacks_state() {
             return Ok(shared.spec.genesis_params().into());
         }
 
-        let cached = *shared.params.lock();
+        let cached = *shared.params_cache.lock();
         if let Some((block_hash, schedule)) = cached
             && block_hash == head.hash
         {
@@ -343,7 +346,7 @@ impl Chain {
         }
 
         let schedule = params_schedule(&shared.spec, &shared.state_at(head.header.number))?;
-        *shared.params.lock() = Some((head.hash, schedule));
+        *shared.params_cache.lock() = Some((head.hash, schedule));
         Ok(schedule)
     }
 
@@ -378,7 +381,7 @@ impl Chain {
             });
         }
 
-        Ok(Arc::new(self.inner.state_at(height.0)))
+        Ok(Arc::new(self.shared.state_at(height.0)))
     }
 
     /// Returns encoded blocks from a height on, with the records that took effect between them, for
@@ -394,9 +397,9 @@ impl Chain {
     ) -> Result<Vec<RawBlock>, StorageError> {
         let mut blocks = self.unverified_blocks(from, max_count, max_bytes)?;
 
-        let mut verifier = ProofCheck::new(self);
+        let mut verifier = StoredProofVerifier::new(self);
         for (index, raw) in blocks.iter().enumerate() {
-            if let Err(error) = verifier.check(&raw.block, &raw.proof) {
+            if let Err(error) = verifier.verify(&raw.block, &raw.proof) {
                 if index == 0 || error.is_fatal() {
                     return Err(error);
                 }
@@ -421,19 +424,19 @@ impl Chain {
         // If the replay stopped at a damaged block, the log holds blocks above the head. Serve
         // those too: they are final, and may be the last copies.
         let head = self.head().height();
-        let last_height = head.max(self.inner.logged_height_at_open);
+        let last_height = head.max(self.shared.logged_height_at_open);
 
         let mut blocks: Vec<RawBlock> = Vec::new();
         let mut total_bytes = 0;
         let mut height = from.max(self.origin().first_block());
         while height <= last_height && blocks.len() < max_count {
-            let read_result = self.inner.raw_block(height);
+            let read_result = self.shared.raw_block(height);
 
             // Damage above the head is not noted for repair: catching up fetches those blocks.
             if height > head && read_result.is_err() {
                 break;
             }
-            let raw = match self.inner.note_damage(read_result) {
+            let raw = match self.shared.note_if_damaged(read_result) {
                 Ok(Some(raw)) => raw,
                 Ok(None) => break,
                 Err(error) if blocks.is_empty() || error.is_fatal() => return Err(error),
@@ -456,10 +459,15 @@ impl Chain {
     /// # Errors
     /// When the block is damaged or the log fails.
     pub fn raw_receipts(&self, height: Height) -> Result<Option<Bytes>, StorageError> {
-        let read_record = || self.inner.blocks.read(height).map_err(StorageError::from);
+        let read_record = || {
+            self.shared
+                .block_log
+                .read(height)
+                .map_err(StorageError::from)
+        };
         let record = if height <= self.head().height() {
-            self.inner.note_damage(read_record())?
-        } else if height <= self.inner.logged_height_at_open {
+            self.shared.note_if_damaged(read_record())?
+        } else if height <= self.shared.logged_height_at_open {
             // The block is final but not replayed yet. Damage above the head is not noted.
             read_record().ok().flatten()
         } else {
@@ -492,30 +500,30 @@ impl Chain {
     /// # Errors
     /// When the checkpoint cannot be written. That loses no data, and only slows the next start.
     pub fn close(&self) -> Result<(), StorageError> {
-        self.inner.check()?;
-        let result = self.inner.close();
-        self.inner.keep_failure(result)
+        self.shared.ensure_not_failed()?;
+        let result = self.shared.close();
+        self.shared.remember_if_fatal(result)
     }
 
     /// Returns the sizes of the chain's parts.
     pub fn stats(&self) -> ChainStats {
-        let overlay = self.inner.layers.size();
-        let (cached_blocks, cached_bytes) = self.inner.cache.lock().usage();
+        let overlay = self.shared.layers.active_size();
+        let (cached_blocks, cached_bytes) = self.shared.block_cache.lock().usage();
         ChainStats {
             head: self.head().header.number,
-            checkpoint: self.inner.checkpointer.lock().height(),
+            checkpoint: self.shared.checkpointer.lock().height(),
             overlay_blocks: overlay.blocks,
             overlay_bytes: overlay.bytes,
             oldest_state: self.oldest_state().0,
             cached_blocks,
             cached_bytes,
-            block_log_bytes: self.inner.blocks.total_bytes(),
+            block_log_bytes: self.shared.block_log.total_bytes(),
         }
     }
 
     /// Returns the part that writes checkpoints.
     pub fn checkpoints(&self) -> Checkpoints<'_> {
-        self.inner.checkpoints()
+        self.shared.checkpoints()
     }
 
     /// Returns the part that looks up past epochs.
@@ -535,7 +543,9 @@ impl Chain {
 
     /// Returns the part that stages and activates recovery and forced records.
     pub fn recovery(&self) -> RecoveryRecords<'_> {
-        RecoveryRecords { inner: &self.inner }
+        RecoveryRecords {
+            shared: &self.shared,
+        }
     }
 
     /// Returns the part that tracks damage and repairs blocks.
@@ -550,6 +560,8 @@ impl Chain {
 
     /// Returns the part that adopts the state of a peer.
     pub fn state_sync(&self) -> StateSync<'_> {
-        StateSync { inner: &self.inner }
+        StateSync {
+            shared: &self.shared,
+        }
     }
 }

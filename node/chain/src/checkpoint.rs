@@ -17,8 +17,8 @@ use axolotl_storage::{
 };
 
 use super::{
-    CpuBudget, FatalFault, Inner, StorageError, StorageOptions,
-    layers::{Layers, Size},
+    CpuBudget, FatalFault, SharedChainState, StorageError, StorageOptions,
+    layers::{Layers, OverlaySize},
     priority::at_low_priority,
 };
 
@@ -35,21 +35,21 @@ type WriterThread = JoinHandle<Result<(), StorageError>>;
 /// The thread that writes a checkpoint, if there is one, and the schedule for the next checkpoint.
 #[derive(Debug)]
 pub(super) struct Checkpointer {
-    running: Option<WriterThread>,
+    writer_thread: Option<WriterThread>,
     /// The writer thread pauses between slices of work until this sender is dropped.
-    leisure: Option<mpsc::SyncSender<()>>,
+    pacing_sender: Option<mpsc::SyncSender<()>>,
     /// Start of the current checkpoint interval.
-    last: Instant,
+    interval_started_at: Instant,
     /// Height of the checkpoint that was started last.
     height: u64,
     /// Whether a new checkpoint is needed at once, for example by a joiner.
-    is_wanted: bool,
+    is_checkpoint_requested: bool,
     /// When a checkpoint was last granted to joiners, and at which height.
-    for_joiners: Option<(Instant, Height)>,
+    last_checkpoint_for_joiners: Option<(Instant, Height)>,
     /// Percentage of the overlay's size limit at which a checkpoint is due.
-    due_percent: usize,
+    overlay_due_percent: usize,
     /// Percentage of the checkpoint interval after which the next checkpoint is due.
-    interval_percent: u32,
+    interval_due_percent: u32,
 }
 
 impl Checkpointer {
@@ -62,40 +62,45 @@ impl Checkpointer {
         let interval_due_percent = 100 - u32::from_le_bytes(random_bytes()) % 75;
 
         Self {
-            running: None,
-            leisure: None,
-            last: Instant::now(),
+            writer_thread: None,
+            pacing_sender: None,
+            interval_started_at: Instant::now(),
             height,
-            is_wanted: false,
-            for_joiners: None,
-            due_percent: overlay_due_percent,
-            interval_percent: interval_due_percent,
+            is_checkpoint_requested: false,
+            last_checkpoint_for_joiners: None,
+            overlay_due_percent,
+            interval_due_percent,
         }
     }
 
     /// Makes a checkpoint due, however little has changed since the last one.
-    pub(super) fn want(&mut self) {
-        self.is_wanted = true;
-        self.hurry();
+    pub(super) fn make_due(&mut self) {
+        self.is_checkpoint_requested = true;
+        self.stop_pacing();
     }
 
     /// Returns the height of the checkpoint that a joiner may wait for. That height advances to
     /// `head` only once per `interval`, or a peer could keep this node writing checkpoints at full
     /// speed.
-    pub(super) fn for_joiner(&mut self, head: Height, now: Instant, interval: Duration) -> Height {
-        if let Some((granted_at, height)) = self.for_joiners
+    pub(super) fn height_for_joiner(
+        &mut self,
+        head: Height,
+        now: Instant,
+        interval: Duration,
+    ) -> Height {
+        if let Some((granted_at, height)) = self.last_checkpoint_for_joiners
             && now.saturating_duration_since(granted_at) < interval
         {
             return height;
         }
 
-        self.for_joiners = Some((now, head));
+        self.last_checkpoint_for_joiners = Some((now, head));
         head
     }
 
     /// Lets the checkpoint that is being written finish without pauses.
-    pub(super) fn hurry(&mut self) {
-        self.leisure = None;
+    pub(super) fn stop_pacing(&mut self) {
+        self.pacing_sender = None;
     }
 
     /// Returns the height of the checkpoint that was started last.
@@ -104,41 +109,48 @@ impl Checkpointer {
     }
 
     /// Returns whether no checkpoint is being written.
-    pub(super) fn finished(&self) -> bool {
-        self.running.as_ref().is_none_or(JoinHandle::is_finished)
+    pub(super) fn is_idle(&self) -> bool {
+        self.writer_thread
+            .as_ref()
+            .is_none_or(JoinHandle::is_finished)
     }
 
     /// Notes a new checkpoint at this height, and starts a full interval.
-    pub(super) fn restart(&mut self, height: u64) {
+    pub(super) fn note_checkpoint(&mut self, height: u64) {
         self.height = height;
-        self.last = Instant::now();
-        self.is_wanted = false;
-        self.interval_percent = 100;
+        self.interval_started_at = Instant::now();
+        self.is_checkpoint_requested = false;
+        self.interval_due_percent = 100;
     }
 
     /// Stops the pacing, waits for the writer thread, and returns its result.
     pub(super) fn join(&mut self) -> Result<(), StorageError> {
-        self.hurry();
-        match self.running.take() {
+        self.stop_pacing();
+        match self.writer_thread.take() {
             None => Ok(()),
             Some(thread) => thread
                 .join()
-                .unwrap_or_else(|_| Err(StorageError::fatal(FatalFault::Panic))),
+                .unwrap_or_else(|_| Err(StorageError::fatal(FatalFault::ThreadPanic))),
         }
     }
 
     /// Returns whether a request, the overlay's size or the elapsed time calls for a checkpoint.
-    fn is_due(&self, overlay: Size, overlay_limit_bytes: usize, options: &StorageOptions) -> bool {
+    fn is_due(
+        &self,
+        overlay: OverlaySize,
+        overlay_limit_bytes: usize,
+        options: &StorageOptions,
+    ) -> bool {
         if overlay.blocks == 0 {
             return false;
         }
 
-        let due_at_bytes = overlay_limit_bytes / 100 * self.due_percent;
-        let due_after = options.checkpoint_interval / 100 * self.interval_percent;
-        self.is_wanted
+        let due_at_bytes = overlay_limit_bytes / 100 * self.overlay_due_percent;
+        let due_after = options.checkpoint_interval / 100 * self.interval_due_percent;
+        self.is_checkpoint_requested
             || overlay.blocks >= options.checkpoint_blocks
             || overlay.bytes >= due_at_bytes
-            || self.last.elapsed() >= due_after
+            || self.interval_started_at.elapsed() >= due_after
     }
 
     /// Waits for the writer thread, and warns if that has held up the chain for long.
@@ -170,7 +182,7 @@ impl Drop for Checkpointer {
 /// [`Chain::checkpoints`](crate::Chain::checkpoints).
 #[derive(Clone, Copy, Debug)]
 pub struct Checkpoints<'a> {
-    pub(super) inner: &'a Inner,
+    pub(super) shared: &'a SharedChainState,
 }
 
 impl Checkpoints<'_> {
@@ -181,56 +193,56 @@ impl Checkpoints<'_> {
     /// # Errors
     /// Every error is fatal: the process must end.
     pub fn request(&self, height: Height) -> Result<bool, StorageError> {
-        self.inner.check()?;
-        if self.inner.layers.base().height() >= height.0 {
+        self.shared.ensure_not_failed()?;
+        if self.shared.layers.base().height() >= height.0 {
             return Ok(true);
         }
 
-        let mut checkpointer = self.inner.checkpointer.lock();
-        checkpointer.hurry();
+        let mut checkpointer = self.shared.checkpointer.lock();
+        checkpointer.stop_pacing();
         if checkpointer.height() < height.0 {
-            checkpointer.want();
+            checkpointer.make_due();
         }
         drop(checkpointer);
 
-        self.inner.keep_failure(self.start_if_due())?;
+        self.shared.remember_if_fatal(self.start_if_due())?;
         Ok(false)
     }
 
     /// Returns the size limit of the overlay, which grows with the state.
-    pub(super) fn overlay_bytes(&self) -> usize {
-        self.inner
+    pub(super) fn overlay_limit_bytes(&self) -> usize {
+        self.shared
             .options
-            .overlay_bytes(self.inner.layers.base().leaves())
+            .overlay_limit_bytes(self.shared.layers.base().leaves())
     }
 
     /// Starts a checkpoint if one is due and every applied block is published. Also reports the
     /// error of a writer thread that has finished.
     pub(super) fn start_if_due(&self) -> Result<(), StorageError> {
-        let mut checkpointer = self.inner.checkpointer.lock();
-        let overlay = self.inner.layers.size();
-        let overlay_limit_bytes = self.overlay_bytes();
-        let is_due = checkpointer.is_due(overlay, overlay_limit_bytes, &self.inner.options);
+        let mut checkpointer = self.shared.checkpointer.lock();
+        let overlay = self.shared.layers.active_size();
+        let overlay_limit_bytes = self.overlay_limit_bytes();
+        let is_due = checkpointer.is_due(overlay, overlay_limit_bytes, &self.shared.options);
 
         // A running checkpoint should be finished by the time the next one is needed.
         if is_due || overlay.bytes >= overlay_limit_bytes / 2 {
-            checkpointer.hurry();
+            checkpointer.stop_pacing();
         }
 
-        let has_finished_thread = checkpointer.running.is_some() && checkpointer.finished();
+        let has_finished_thread = checkpointer.writer_thread.is_some() && checkpointer.is_idle();
         if !is_due && !has_finished_thread {
             return Ok(());
         }
 
         // Waiting for a running checkpoint delays blocks. Do so only to bound the memory, when the
         // overlay has reached twice its limit.
-        if !checkpointer.finished() && overlay.bytes < 2 * overlay_limit_bytes {
+        if !checkpointer.is_idle() && overlay.bytes < 2 * overlay_limit_bytes {
             return Ok(());
         }
         checkpointer.join_and_warn_if_slow()?;
 
         // Release the checkpoints that joiners no longer read, so that their pages can be reused.
-        self.inner.served.lock().expire(Instant::now());
+        self.shared.served_checkpoints.lock().expire(Instant::now());
 
         if !is_due {
             return Ok(());
@@ -241,10 +253,11 @@ impl Checkpoints<'_> {
 
         // A requested checkpoint is not paced: its sender is dropped at once.
         let (pacing_sender, pacing_receiver) = mpsc::sync_channel(0);
-        let is_paced = !checkpointer.is_wanted;
-        checkpointer.leisure = is_paced.then_some(pacing_sender);
-        checkpointer.restart(checkpoint.height());
-        checkpointer.running = Some(self.spawn_writer(changes, checkpoint, pacing_receiver)?);
+        let is_paced = !checkpointer.is_checkpoint_requested;
+        checkpointer.pacing_sender = is_paced.then_some(pacing_sender);
+        checkpointer.note_checkpoint(checkpoint.height());
+        checkpointer.writer_thread =
+            Some(self.spawn_writer(changes, checkpoint, pacing_receiver)?);
         Ok(())
     }
 
@@ -255,9 +268,9 @@ impl Checkpoints<'_> {
         checkpoint: Checkpoint,
         pacing_receiver: mpsc::Receiver<()>,
     ) -> Result<WriterThread, StorageError> {
-        let layers = Arc::clone(&self.inner.layers);
-        let block_log = Arc::clone(&self.inner.blocks);
-        let metrics = self.inner.metrics.clone();
+        let layers = Arc::clone(&self.shared.layers);
+        let block_log = Arc::clone(&self.shared.block_log);
+        let metrics = self.shared.metrics.clone();
 
         let write_checkpoint = move || -> Result<(), StorageError> {
             let started_at = Instant::now();
@@ -272,58 +285,58 @@ impl Checkpoints<'_> {
             })??;
             switch_to_new_checkpoint(&layers)?;
 
-            metrics.checkpointed(started_at.elapsed());
+            metrics.observe_checkpoint(started_at.elapsed());
             Ok(())
         };
 
         thread::Builder::new()
             .name("checkpoint".into())
             .spawn(write_checkpoint)
-            .map_err(|error| StorageError::fatal(FatalFault::Thread(error)))
+            .map_err(|error| StorageError::fatal(FatalFault::ThreadSpawn(error)))
     }
 
     /// Writes a checkpoint of the head on the calling thread.
     pub(super) fn write_now(&self) -> Result<(), StorageError> {
-        let mut checkpointer = self.inner.checkpointer.lock();
+        let mut checkpointer = self.shared.checkpointer.lock();
         checkpointer.join()?;
 
         if let Some((changes, checkpoint)) = self.freeze()? {
-            self.inner.blocks.sync_index()?;
-            self.inner.layers.store().commit(&changes, &checkpoint)?;
-            switch_to_new_checkpoint(&self.inner.layers)?;
-            checkpointer.restart(checkpoint.height());
+            self.shared.block_log.sync_index()?;
+            self.shared.layers.store().commit(&changes, &checkpoint)?;
+            switch_to_new_checkpoint(&self.shared.layers)?;
+            checkpointer.note_checkpoint(checkpoint.height());
         }
-        checkpointer.last = Instant::now();
+        checkpointer.interval_started_at = Instant::now();
         Ok(())
     }
 
     /// Freezes the overlay, and returns its changes with a checkpoint of the tip. Returns `None` if
     /// there is nothing to write, or the tip is not published yet.
     fn freeze(&self) -> Result<Option<(Arc<Pending>, Checkpoint)>, StorageError> {
-        let _tip_guard = self.inner.tip_lock.read();
-        let tip = self.inner.tip();
+        let _tip_guard = self.shared.tip_lock.read();
+        let tip = self.shared.tip();
 
         // An unpublished block may be lost in a crash. A checkpoint must not be ahead of the log.
-        if tip.head.place() != self.inner.head.borrow().place() {
+        if tip.head.height_and_epoch() != self.shared.head.borrow().height_and_epoch() {
             return Ok(None);
         }
-        let Some(changes) = self.inner.layers.freeze() else {
+        let Some(changes) = self.shared.layers.freeze() else {
             return Ok(None);
         };
 
         let log_position = self.log_position(tip.head.height());
-        let checkpoint = tip.checkpoint(&self.inner.spec, log_position);
+        let checkpoint = tip.checkpoint(&self.shared.spec, log_position);
         Ok(Some((changes, checkpoint)))
     }
 
     /// Returns the position from which the next start must scan the block log, given a checkpoint
     /// at this height.
     pub(super) fn log_position(&self, height: Height) -> u64 {
-        if height >= self.inner.logged_height_at_open {
-            self.inner.blocks.end()
+        if height >= self.shared.logged_height_at_open {
+            self.shared.block_log.end()
         } else {
             // The log holds blocks that are not replayed yet. The next start must find them again.
-            self.inner.log_scan_start_at_open
+            self.shared.log_scan_start_at_open
         }
     }
 }
@@ -333,7 +346,7 @@ impl Checkpoints<'_> {
 fn pacer(pacing_receiver: mpsc::Receiver<()>, pause: Duration) -> impl FnMut() {
     let mut slice = CpuBudget::new(WORK_SLICE);
     move || {
-        if slice.left().is_zero() {
+        if slice.remaining().is_zero() {
             // Nothing is ever sent. This is a sleep that ends as soon as the sender is dropped.
             let _ = pacing_receiver.recv_timeout(pause);
             slice = CpuBudget::new(WORK_SLICE);
@@ -345,9 +358,9 @@ fn pacer(pacing_receiver: mpsc::Receiver<()>, pause: Duration) -> impl FnMut() {
 fn switch_to_new_checkpoint(layers: &Layers) -> Result<(), StoreError> {
     // Backfill and repair add index entries to the store concurrently. With this lock, either this
     // view includes those entries, or their writer installs a newer view afterwards.
-    let _view_order_guard = layers.order_views();
+    let _view_order_guard = layers.lock_view_order();
     let (_, base) = layers.store().base()?;
-    layers.thaw(base);
+    layers.finish_checkpoint(base);
     Ok(())
 }
 

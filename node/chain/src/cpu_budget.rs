@@ -16,30 +16,30 @@ const READ_INTERVAL: Duration = Duration::from_millis(1);
 #[derive(Debug)]
 pub struct CpuBudget {
     /// The value of the thread's CPU clock at which the budget is used up.
-    end: Duration,
+    cpu_deadline: Duration,
     /// When the CPU clock was last read, and how much of the budget remained then.
-    last: Cell<(Instant, Duration)>,
+    last_clock_reading: Cell<(Instant, Duration)>,
 }
 
 impl CpuBudget {
     /// Starts a budget now.
     pub fn new(cpu_time: Duration) -> Self {
         Self {
-            end: thread_cpu_time() + cpu_time,
-            last: Cell::new((Instant::now(), cpu_time)),
+            cpu_deadline: thread_cpu_time() + cpu_time,
+            last_clock_reading: Cell::new((Instant::now(), cpu_time)),
         }
     }
 
     /// Returns the remaining CPU time, accurate to a millisecond.
-    pub fn left(&self) -> Duration {
+    pub fn remaining(&self) -> Duration {
         let now = Instant::now();
-        let (last_read_at, last_remaining) = self.last.get();
+        let (last_read_at, last_remaining) = self.last_clock_reading.get();
         if now - last_read_at < READ_INTERVAL {
             return last_remaining;
         }
 
-        let remaining = self.end.saturating_sub(thread_cpu_time());
-        self.last.set((now, remaining));
+        let remaining = self.cpu_deadline.saturating_sub(thread_cpu_time());
+        self.last_clock_reading.set((now, remaining));
         remaining
     }
 }

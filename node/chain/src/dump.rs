@@ -27,7 +27,7 @@ use axolotl_files::{FileError, hint};
 use axolotl_ledger::{ExecutionError, StateError};
 use axolotl_storage::state_store::StoreError;
 
-use crate::{Chain, Replay, StorageError};
+use crate::{Chain, ReplayProgress, StorageError};
 
 /// Why the state cannot be dumped.
 #[derive(Debug, thiserror::Error)]
@@ -72,7 +72,7 @@ pub enum DumpError {
         "the dumped accounts have state root {found}, and the block has {expected}; use another node, and report a bug if \
          that fails too"
     )]
-    Root {
+    RootMismatch {
         /// State root of the dumped accounts.
         found: B256,
         /// State root in the head's header.
@@ -108,7 +108,7 @@ impl From<io::Error> for DumpError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DumpProgress {
     /// The blocks are being executed again.
-    Replaying(Replay),
+    Replaying(ReplayProgress),
     /// The state is being written.
     Writing {
         /// Number of accounts and slots that are written so far.
@@ -151,11 +151,12 @@ pub fn dump_state(
 
     let head = chain.head();
     let height = head.header.number;
-    let preimages = replay::preimages(&chain.inner, height, genesis_path, scratch_dir, report)?;
+    let preimages =
+        replay::collect_preimages(&chain.shared, height, genesis_path, scratch_dir, report)?;
 
-    let total = chain.inner.layers.base().leaves();
+    let total = chain.shared.layers.base().leaves();
     let mut report_written = |done: u64| report(DumpProgress::Writing { done, total });
-    let state = chain.inner.state_at(height);
+    let state = chain.shared.state_at(height);
     lines::write(
         &state,
         &head.header,

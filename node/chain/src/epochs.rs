@@ -25,7 +25,7 @@ pub(super) struct Tip {
     pub(super) head: Arc<Head>,
     /// The newest [`MAX_KNOWN_EPOCHS`](axolotl_common::recovery::MAX_KNOWN_EPOCHS) sets. The last
     /// one governs the next block.
-    pub(super) sets: Arc<ValidatorSets>,
+    pub(super) validator_sets: Arc<ValidatorSets>,
 }
 
 impl Head {
@@ -35,7 +35,10 @@ impl Head {
         spec: &ChainSpec,
         validator_sets: &'a ValidatorSets,
     ) -> Governance<'a> {
-        let due_record = match (self.due.as_deref(), self.previous_validators.as_deref()) {
+        let due_record = match (
+            self.due_record.as_deref(),
+            self.previous_validators.as_deref(),
+        ) {
             (Some(signed), Some(succeeded)) => Some(DueRecord {
                 signed,
                 succeeded,
@@ -52,20 +55,20 @@ impl Head {
 
     /// Returns the height, and the epoch that governs the next block. Together they order the heads
     /// of a chain: a recovery or forced record changes the epoch without adding a block.
-    pub(super) fn place(&self) -> (u64, axolotl_common::Epoch) {
+    pub(super) fn height_and_epoch(&self) -> (u64, axolotl_common::Epoch) {
         (self.header.number, self.validators.epoch())
     }
 }
 
 /// Returns the validator set of the planned record that a block carries, if it carries one.
-pub(super) fn planned(spec: &ChainSpec, block: &Block) -> Option<ValidatorSet> {
+pub(super) fn planned_validator_set(spec: &ChainSpec, block: &Block) -> Option<ValidatorSet> {
     let signed = block.record()?;
     let is_planned = signed.record.kind.is_planned();
-    is_planned.then(|| set_of(spec, &signed.record))
+    is_planned.then(|| validator_set_of(spec, &signed.record))
 }
 
 /// Returns the validator set that a record defines.
-pub(super) fn set_of(spec: &ChainSpec, record: &EpochRecord) -> ValidatorSet {
+pub(super) fn validator_set_of(spec: &ChainSpec, record: &EpochRecord) -> ValidatorSet {
     ValidatorSet::new(&spec.chain, record, spec.genesis.axolotl().quorum)
 }
 
@@ -83,7 +86,7 @@ fn proven_generation(spec: &ChainSpec, signed: &SignedRecord) -> u64 {
 ///
 /// The authority may have been appointed by the owners of that set. If the record's own epoch is
 /// among `known_sets`, the owners that the record names count too.
-pub(super) fn is_signed<'a>(
+pub(super) fn is_signed_by_authority<'a>(
     spec: &ChainSpec,
     governing_set: &'a ValidatorSet,
     mut known_sets: impl Iterator<Item = &'a ValidatorSet>,
@@ -102,7 +105,7 @@ pub(super) fn is_signed<'a>(
 
 impl Tip {
     /// Returns the tip after `block` is appended to this one.
-    pub(super) fn above(
+    pub(super) fn after_block(
         &self,
         spec: &ChainSpec,
         block: &Block,
@@ -118,37 +121,37 @@ impl Tip {
             certificate: proof.certificate().cloned(),
             validators: Arc::clone(&self.head.validators),
             previous_validators: None,
-            due: None,
+            due_record: None,
             last_builder: builder_of(&block.header),
-            generation: self.head.generation.max(carried_generation),
+            authority_generation: self.head.authority_generation.max(carried_generation),
         };
         let mut new_tip = Self {
             head: Arc::new(head),
-            sets: Arc::clone(&self.sets),
+            validator_sets: Arc::clone(&self.validator_sets),
         };
 
         // An adopted block can begin two epochs: first that of the planned record which it carries,
         // and then that of the record which adopts it.
-        if let Some(set) = planned(spec, block) {
+        if let Some(set) = planned_validator_set(spec, block) {
             new_tip = new_tip.governed_by(set, None);
         }
         if let Some(signed) = proof.record() {
-            new_tip = new_tip.under(spec, Arc::new(signed.clone()));
+            new_tip = new_tip.after_record(spec, Arc::new(signed.clone()));
         }
         new_tip
     }
 
     /// Returns the tip after a recovery or forced record takes effect on this one.
-    pub(super) fn under(&self, spec: &ChainSpec, signed: Arc<SignedRecord>) -> Self {
+    pub(super) fn after_record(&self, spec: &ChainSpec, signed: Arc<SignedRecord>) -> Self {
         let generation = proven_generation(spec, &signed);
-        let new_tip = self.governed_by(set_of(spec, &signed.record), Some(signed));
-        new_tip.knowing(generation)
+        let new_tip = self.governed_by(validator_set_of(spec, &signed.record), Some(signed));
+        new_tip.with_min_generation(generation)
     }
 
     /// Returns this tip with its authority generation raised to at least the given one.
-    pub(super) fn knowing(mut self, generation: u64) -> Self {
-        if generation > self.head.generation {
-            Arc::make_mut(&mut self.head).generation = generation;
+    pub(super) fn with_min_generation(mut self, generation: u64) -> Self {
+        if generation > self.head.authority_generation {
+            Arc::make_mut(&mut self.head).authority_generation = generation;
         }
         self
     }
@@ -158,17 +161,17 @@ impl Tip {
         let head = Head {
             validators: Arc::new(set.clone()),
             previous_validators: Some(Arc::clone(&self.head.validators)),
-            due: due_record,
+            due_record,
             ..(*self.head).clone()
         };
         Self {
             head: Arc::new(head),
-            sets: Arc::new(with_set_added(&self.sets, set)),
+            validator_sets: Arc::new(with_set_added(&self.validator_sets, set)),
         }
     }
 
     /// Returns whether a record, which must be verified already, takes effect directly on this tip.
-    pub(super) fn awaits(&self, record: &EpochRecord) -> bool {
+    pub(super) fn is_next_record(&self, record: &EpochRecord) -> bool {
         let validators = &self.head.validators;
         record.base_height == self.head.height()
             && record.number > validators.epoch()
@@ -178,11 +181,11 @@ impl Tip {
     /// Returns whether the chain up to this tip may have passed through `other`, judging by the
     /// epochs alone: the epoch of `other` must be one of this chain's. An epoch whose validator set
     /// this tip does not hold, for example because it is too old, is assumed to match.
-    pub(super) fn has_passed(&self, other: &Self) -> bool {
+    pub(super) fn may_descend_from(&self, other: &Self) -> bool {
         let other_set = &other.head.validators;
         let has_reached_epoch = self.head.validators.epoch() >= other_set.epoch();
         let agrees_on_epoch = self
-            .sets
+            .validator_sets
             .get(&other_set.epoch())
             .is_none_or(|set| set.record_hash() == other_set.record_hash());
         has_reached_epoch && agrees_on_epoch
@@ -190,20 +193,20 @@ impl Tip {
 
     /// Returns the tip at the genesis block.
     pub(super) fn genesis(spec: &ChainSpec) -> Self {
-        let set = set_of(spec, &spec.genesis.first_epoch_record());
+        let set = validator_set_of(spec, &spec.genesis.first_epoch_record());
         let head = Head {
             header: spec.genesis_block.header.clone(),
             hash: spec.genesis_hash_block(),
             certificate: None,
             validators: Arc::new(set.clone()),
             previous_validators: None,
-            due: None,
+            due_record: None,
             last_builder: None,
-            generation: 0,
+            authority_generation: 0,
         };
         Self {
             head: Arc::new(head),
-            sets: Arc::new(ValidatorSets::from([(set.epoch(), set)])),
+            validator_sets: Arc::new(ValidatorSets::from([(set.epoch(), set)])),
         }
     }
 
@@ -215,15 +218,15 @@ impl Tip {
             hash: head.hash,
             header: head.header.clone(),
             log_position,
-            sets: (*self.sets).clone(),
+            sets: (*self.validator_sets).clone(),
             begins: head.previous_validators.is_some(),
-            due: head.due.as_deref().cloned(),
-            generation: head.generation,
+            due: head.due_record.as_deref().cloned(),
+            generation: head.authority_generation,
         }
     }
 
     /// Returns the tip at a checkpoint. `proof` is that of the checkpoint's block, if readable.
-    pub(super) fn at(
+    pub(super) fn from_checkpoint(
         checkpoint: &Checkpoint,
         proof: Option<BlockProof>,
     ) -> Result<Self, StorageError> {
@@ -242,13 +245,13 @@ impl Tip {
             certificate: proof.and_then(|proof| proof.certificate().cloned()),
             validators: Arc::new(validators.clone()),
             previous_validators: previous_validators.cloned().map(Arc::new),
-            due: checkpoint.due.clone().map(Arc::new),
+            due_record: checkpoint.due.clone().map(Arc::new),
             last_builder: builder_of(&checkpoint.header).filter(|_| !is_genesis),
-            generation: checkpoint.generation,
+            authority_generation: checkpoint.generation,
         };
         Ok(Self {
             head: Arc::new(head),
-            sets: Arc::new(checkpoint.sets.clone()),
+            validator_sets: Arc::new(checkpoint.sets.clone()),
         })
     }
 }

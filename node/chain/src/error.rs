@@ -90,7 +90,7 @@ pub enum FatalFault {
         "the accounts in {} do not match block 0 of this chain; replace it with a copy from another node",
         path.display()
     )]
-    OtherAccounts {
+    GenesisAccountsMismatch {
         /// Path of the genesis document.
         path: PathBuf,
     },
@@ -105,21 +105,21 @@ pub enum FatalFault {
     Interrupted,
     /// A thread for a checkpoint or other low-priority work did not start.
     #[error("cannot start the checkpoint thread: {0}")]
-    Thread(io::Error),
+    ThreadSpawn(io::Error),
     /// A thread for a checkpoint or other low-priority work panicked.
     #[error("the checkpoint thread panicked")]
-    Panic,
+    ThreadPanic,
     /// The checkpoint names no validators.
     #[error("the checkpoint names no validators")]
     NoValidators,
     /// The state store is still unusable after a rebuild.
     #[error("the state store is still unusable after a rebuild: {0}")]
-    Rebuilt(Unusable),
+    UnusableAfterRebuild(UnusableStore),
     /// The file of the staged draft is damaged, and this node has acknowledged that draft.
     #[error(
         "{path} is damaged: {source}; this node has acknowledged its contents: keep the directory, and give the node a new one"
     )]
-    Staged {
+    DamagedDraft {
         /// The file.
         path: PathBuf,
         /// Cause.
@@ -129,7 +129,7 @@ pub enum FatalFault {
 
 /// Why a state store is unusable. It can be rebuilt from the block log.
 #[derive(Debug, thiserror::Error)]
-pub enum Unusable {
+pub enum UnusableStore {
     /// The store is damaged.
     #[error(transparent)]
     Damaged(StoreError),
@@ -138,10 +138,10 @@ pub enum Unusable {
     DamagedBlock(DamagedBlock),
     /// The store holds only some of the genesis accounts.
     #[error("the genesis accounts were only partially written")]
-    Unfinished,
+    PartialGenesis,
     /// The store's state root differs from the one in the header.
     #[error("its state root at block {height} is {found}, the block says {expected}")]
-    Root {
+    RootMismatch {
         /// Height of the checkpoint.
         height: Height,
         /// Root of the state in the store.

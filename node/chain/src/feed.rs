@@ -1,7 +1,7 @@
 //! The stream of blocks that a node sends to a continuous backup.
 //!
 //! The stream consists of *stream records*: a length (4 bytes, little-endian), then that many bytes
-//! of borsh. A record holds a [`Frame`] of blocks. On request, each frame is followed by a record
+//! of borsh. A record holds a [`BlockFeedFrame`] of blocks. On request, each frame is followed by a record
 //! with the [`BlockResults`] of its blocks.
 //!
 //! The stream opens with all earlier blocks that begin epochs, so that a
@@ -15,7 +15,7 @@ use std::{
 use axolotl_common::{Height, limits::MAX_BLOCK_RECORD_BYTES};
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use crate::{Chain, Replacement, ServedBlock, SnapshotFileError};
+use crate::{Chain, ServedBlock, SnapshotFileError, UnverifiedBlock};
 
 /// Limit on the blocks in a frame.
 const MAX_FRAME_BLOCKS: usize = 1_024;
@@ -61,14 +61,14 @@ impl BlockResults {
 
 /// A batch of consecutive blocks in the stream.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct Frame {
+pub struct BlockFeedFrame {
     /// Whether the node had no later block when it sent the frame.
     pub is_at_head: bool,
     /// The blocks, oldest first. A frame without blocks is a heartbeat.
     pub blocks: Vec<ServedBlock>,
 }
 
-impl Frame {
+impl BlockFeedFrame {
     /// Reads the next frame. Returns `None` at the end of the stream.
     ///
     /// # Errors
@@ -115,12 +115,12 @@ pub struct BlockFeed {
     chain: Chain,
     /// The earlier blocks that begin epochs and are still to be sent. `None` until the first frame
     /// looks them up.
-    opening: Option<VecDeque<Height>>,
+    unsent_epoch_blocks: Option<VecDeque<Height>>,
     /// The first height of the next frame that follows those opening blocks.
-    next: Height,
+    next_height: Height,
     is_at_head: bool,
     /// Whether each frame is followed by the results of its blocks.
-    has_results: bool,
+    sends_results: bool,
 }
 
 impl BlockFeed {
@@ -129,10 +129,10 @@ impl BlockFeed {
         let first_height = from.min(chain.head().height()).max(chain.oldest_block());
         Self {
             chain,
-            opening: None,
-            next: first_height,
+            unsent_epoch_blocks: None,
+            next_height: first_height,
             is_at_head: false,
-            has_results: false,
+            sends_results: false,
         }
     }
 
@@ -140,7 +140,7 @@ impl BlockFeed {
     #[must_use]
     pub fn with_results(self, send_results: bool) -> Self {
         Self {
-            has_results: send_results,
+            sends_results: send_results,
             ..self
         }
     }
@@ -155,15 +155,23 @@ impl BlockFeed {
     /// # Errors
     /// If a block is damaged, or was pruned meanwhile.
     pub fn next_frame(&mut self) -> Result<Vec<u8>, SnapshotFileError> {
-        if self.opening.is_none() {
-            self.opening = Some(self.chain.epochs().epoch_blocks_below(self.next)?.into());
+        if self.unsent_epoch_blocks.is_none() {
+            self.unsent_epoch_blocks = Some(
+                self.chain
+                    .epochs()
+                    .epoch_blocks_below(self.next_height)?
+                    .into(),
+            );
         }
 
         // The opening blocks are not consecutive, so each is sent in a frame of its own.
-        let opening_height = self.opening.as_mut().and_then(VecDeque::pop_front);
+        let opening_height = self
+            .unsent_epoch_blocks
+            .as_mut()
+            .and_then(VecDeque::pop_front);
         let (from, max_blocks) = match opening_height {
             Some(height) => (height, 1),
-            None => (self.next, MAX_FRAME_BLOCKS),
+            None => (self.next_height, MAX_FRAME_BLOCKS),
         };
 
         let head = self.chain.head().height();
@@ -176,21 +184,21 @@ impl BlockFeed {
 
         let mut results = Vec::new();
         if opening_height.is_none() {
-            if self.has_results {
+            if self.sends_results {
                 // Blocks whose results do not fit are left for the next frame.
                 results = self.read_results(from, blocks.len())?;
                 blocks.truncate(results.len());
             }
-            self.next = Height(from.0 + blocks.len() as u64);
-            self.is_at_head = self.next > head;
+            self.next_height = Height(from.0 + blocks.len() as u64);
+            self.is_at_head = self.next_height > head;
         }
 
-        let frame = Frame {
+        let frame = BlockFeedFrame {
             is_at_head: self.is_at_head,
             blocks: blocks.into_iter().map(Into::into).collect(),
         };
         let mut bytes = frame.encode();
-        if self.has_results {
+        if self.sends_results {
             bytes.extend(encode_record(&(RESULTS_TAG, results)));
         }
         Ok(bytes)
@@ -206,7 +214,7 @@ impl BlockFeed {
         let mut total_bytes = 0;
 
         for height in (from.0..).take(max_blocks).map(Height) {
-            let Some(block) = Replacement::read(&self.chain, height)? else {
+            let Some(block) = UnverifiedBlock::read(&self.chain, height)? else {
                 return Err(SnapshotFileError::MissingBlock(height));
             };
             let Some(receipts) = block.receipts else {

@@ -30,7 +30,7 @@ use axolotl_ledger::{
 
 use super::{
     Head, RawBlock, Timelines,
-    epochs::{Tip, set_of},
+    epochs::{Tip, validator_set_of},
 };
 
 /// Why a block does not follow from those before it. The peer that sent the block is at fault.
@@ -44,13 +44,13 @@ pub enum FollowFault {
     OutOfOrder(Height),
     /// The header commits to other transactions or requests.
     #[error("the body of block {0} does not match its header")]
-    OtherBody(Height),
+    BodyMismatch(Height),
     /// The header commits to other receipts.
     #[error("the receipts of block {0} do not match its header")]
-    OtherReceipts(Height),
+    ReceiptsMismatch(Height),
     /// The proof is for another block.
     #[error("the proof of block {0} is for another block")]
-    OtherProof(Height),
+    ProofMismatch(Height),
     /// The certificate is invalid.
     #[error("certificate of block {height}: {why}")]
     Certificate {
@@ -85,22 +85,22 @@ impl From<BlockError> for FollowFault {
 
 /// Verifies blocks in ascending order, and tracks which validators may prove the next one.
 #[derive(Clone, Debug)]
-pub(crate) struct Follower {
+pub(crate) struct EpochFollower {
     spec: Arc<ChainSpec>,
     tip: Tip,
     /// The last block that was followed; `None` at the genesis.
-    last: Option<RawBlock>,
+    last_block: Option<RawBlock>,
     timelines: Timelines,
 }
 
-impl Follower {
+impl EpochFollower {
     /// Starts at the genesis.
     pub(crate) fn new(spec: Arc<ChainSpec>) -> Self {
         let tip = Tip::genesis(&spec);
         Self {
             spec,
             tip,
-            last: None,
+            last_block: None,
             timelines: Timelines::default(),
         }
     }
@@ -135,7 +135,7 @@ impl Follower {
         block: Block,
     ) -> Result<Block, FollowFault> {
         if block.transactions_root() != block.header.transactions_root {
-            return Err(FollowFault::OtherBody(Height(block.header.number)));
+            return Err(FollowFault::BodyMismatch(Height(block.header.number)));
         }
         self.follow_header(raw, block)
     }
@@ -149,7 +149,7 @@ impl Follower {
         let spec = &self.spec;
         let height = Height(block.header.number);
         if block.header.requests_hash != Some(requests_hash(&block.requests)) {
-            return Err(FollowFault::OtherBody(height));
+            return Err(FollowFault::BodyMismatch(height));
         }
 
         // Work on copies of the tip and the timelines, so that an error changes nothing.
@@ -162,7 +162,7 @@ impl Follower {
         // Records that took effect directly below the block determine its validators.
         for signed in &raw.records {
             if self.record_takes_effect(&parent_tip, signed, None, height)? {
-                parent_tip = parent_tip.under(spec, Arc::clone(signed));
+                parent_tip = parent_tip.after_record(spec, Arc::clone(signed));
                 timelines.note_record(&spec.chain, &signed.record);
             }
         }
@@ -170,7 +170,7 @@ impl Follower {
         // The block is final by a certificate of those validators, or by a record that adopts it.
         let hash = block.hash();
         if raw.proof.block() != Some(Hash(hash.0)) || raw.proof.height() != height {
-            return Err(FollowFault::OtherProof(height));
+            return Err(FollowFault::ProofMismatch(height));
         }
         let validators = &parent_tip.head.validators;
         match &raw.proof {
@@ -179,7 +179,7 @@ impl Follower {
                 .map_err(|why| FollowFault::Certificate { height, why })?,
             BlockProof::Record(signed) => {
                 if !self.record_takes_effect(&parent_tip, signed, Some(&raw.block), height)? {
-                    return Err(FollowFault::OtherProof(height));
+                    return Err(FollowFault::ProofMismatch(height));
                 }
                 timelines.note_record(&spec.chain, &signed.record);
             }
@@ -198,8 +198,8 @@ impl Follower {
             )?;
         }
 
-        self.tip = parent_tip.above(spec, &block, hash, &raw.proof);
-        self.last = Some(raw.clone());
+        self.tip = parent_tip.after_block(spec, &block, hash, &raw.proof);
+        self.last_block = Some(raw.clone());
         self.timelines = timelines;
         Ok(block)
     }
@@ -221,7 +221,7 @@ impl Follower {
             .partition(|signed| signed.record.base_height == height);
 
         let already_followed = self
-            .last
+            .last_block
             .clone()
             .filter(|last| last.proof.height() == height);
         let (block, mut verified) = match already_followed {
@@ -246,7 +246,7 @@ impl Follower {
         for signed in records_above {
             let takes_effect = self.record_takes_effect(&self.tip, &signed, None, height);
             if matches!(takes_effect, Ok(true)) {
-                self.tip = self.tip.under(&self.spec, Arc::clone(&signed));
+                self.tip = self.tip.after_record(&self.spec, Arc::clone(&signed));
                 self.timelines.note_record(&self.spec.chain, &signed.record);
                 verified.records.push(signed);
             }
@@ -278,18 +278,18 @@ impl Follower {
 /// Follows the epochs up to a block without storing anything. State sync does this first, so that
 /// it writes a peer's blocks only after all of them are proven.
 #[derive(Debug)]
-pub struct EpochSurvey {
-    follower: Follower,
+pub struct EpochPrecheck {
+    follower: EpochFollower,
     /// Hashes of the verified blocks that begin epochs.
-    blocks: Vec<B256>,
+    epoch_block_hashes: Vec<B256>,
 }
 
-impl EpochSurvey {
+impl EpochPrecheck {
     /// Starts at the genesis.
     pub fn new(spec: Arc<ChainSpec>) -> Self {
         Self {
-            follower: Follower::new(spec),
-            blocks: Vec::new(),
+            follower: EpochFollower::new(spec),
+            epoch_block_hashes: Vec::new(),
         }
     }
 
@@ -304,7 +304,7 @@ impl EpochSurvey {
     /// If the block does not follow from those before it.
     pub fn follow(&mut self, raw: &RawBlock) -> Result<(), FollowFault> {
         let block = self.follower.follow(raw)?;
-        self.blocks.push(block.hash());
+        self.epoch_block_hashes.push(block.hash());
         Ok(())
     }
 
@@ -315,8 +315,8 @@ impl EpochSurvey {
     /// If the block does not follow from those before it.
     pub fn end_at(mut self, raw: &RawBlock) -> Result<(Epoch, Vec<B256>), FollowFault> {
         let (_, verified) = self.follower.end_at(raw)?;
-        let epoch = verified.epoch_under(&self.follower.tip().head.validators);
-        Ok((epoch, self.blocks))
+        let epoch = verified.vouching_epoch_given(&self.follower.tip().head.validators);
+        Ok((epoch, self.epoch_block_hashes))
     }
 }
 
@@ -327,14 +327,14 @@ pub(crate) fn begins_epoch(header: &Header, proof: &BlockProof) -> bool {
 }
 
 /// Returns whether a block's transactions and requests are those that its header commits to.
-pub(crate) fn has_body(block: &Block) -> bool {
+pub(crate) fn body_matches_header(block: &Block) -> bool {
     let header = &block.header;
     block.transactions_root() == header.transactions_root
         && header.requests_hash == Some(requests_hash(&block.requests))
 }
 
 /// Lets a record be validated without executing the block that it adopts. The validators who staged
-/// the record executed that block, and the record names them. The [`Follower`] has already compared
+/// the record executed that block, and the record names them. The [`EpochFollower`] has already compared
 /// the block's body with its header.
 struct SkipExecution<'a>(&'a ChainSpec);
 
@@ -355,7 +355,7 @@ impl ExecuteAdopted for SkipExecution<'_> {
     ) -> Result<ExecutedAdoptedBlock<()>, RecordValidationError<Infallible>> {
         Ok(ExecutedAdoptedBlock {
             executed: (),
-            planned_set: read_planned(block).map(|signed| set_of(self.0, &signed.record)),
+            planned_set: read_planned(block).map(|signed| validator_set_of(self.0, &signed.record)),
         })
     }
 }
@@ -389,13 +389,13 @@ impl Tip {
             certificate: None,
             validators: Arc::clone(&self.head.validators),
             previous_validators: None,
-            due: None,
+            due_record: None,
             last_builder: None,
-            generation: self.head.generation,
+            authority_generation: self.head.authority_generation,
         };
         Some(Self {
             head: Arc::new(head),
-            sets: Arc::clone(&self.sets),
+            validator_sets: Arc::clone(&self.validator_sets),
         })
     }
 
@@ -413,7 +413,7 @@ impl Tip {
             head_hash: Hash(head.hash.0),
             validators: &head.validators,
             previous_validators: head.previous_validators.as_deref(),
-            sets: &self.sets,
+            sets: &self.validator_sets,
             block_hash_at,
         }
     }

@@ -9,14 +9,16 @@ use std::sync::Arc;
 use axolotl_ledger::params_schedule;
 use axolotl_storage::data_dir::note_compact;
 
-use super::{Inner, StorageError};
+use super::{SharedChainState, StorageError};
 
 /// Switches the block log and the state store to the compact formats, if the chain at the tip
 /// allows that.
-pub(super) fn follow_format(shared: &Inner) -> Result<(), StorageError> {
+pub(super) fn enable_compact_formats_if_allowed(
+    shared: &SharedChainState,
+) -> Result<(), StorageError> {
     // Check both formats each time, because state sync replaces the store.
     let store = shared.layers.store();
-    let is_already_compact = shared.blocks.compresses() && store.has_short_index();
+    let is_already_compact = shared.block_log.compresses() && store.has_short_index();
     if is_already_compact || !allows_compact_formats(shared) {
         return Ok(());
     }
@@ -24,13 +26,13 @@ pub(super) fn follow_format(shared: &Inner) -> Result<(), StorageError> {
     // Mark the data directory first, so that release 0.5 refuses to open it. That release would
     // otherwise take the new formats for damage, and replace the state store.
     shared.options.access.change(|| note_compact(&shared.dir))?;
-    shared.blocks.begin_compressing();
+    shared.block_log.begin_compressing();
     store.begin_short_index();
     Ok(())
 }
 
 /// Returns whether release 0.5 can no longer follow the chain, so that no node can go back to it.
-fn allows_compact_formats(shared: &Inner) -> bool {
+fn allows_compact_formats(shared: &SharedChainState) -> bool {
     let genesis = shared.spec.genesis.axolotl();
     if genesis.compact_storage || genesis.short_signatures {
         return true;
@@ -40,12 +42,12 @@ fn allows_compact_formats(shared: &Inner) -> bool {
 
 /// Returns whether a parameter record up to the tip has enabled short signatures, which release 0.5
 /// does not know. If the state cannot be read, returns `false`, and the next call tries again.
-fn has_record_enabled_short_signatures(shared: &Inner) -> bool {
+fn has_record_enabled_short_signatures(shared: &SharedChainState) -> bool {
     let tip = Arc::clone(&shared.tip().head);
     let record_hash = tip.validators.record_hash();
 
     // Only a new epoch record changes the parameters, so read the state once for each record.
-    let mut forbidding_record = shared.compact_refused_at.lock();
+    let mut forbidding_record = shared.record_forbidding_compact_formats.lock();
     if *forbidding_record == Some(record_hash) {
         return false;
     }

@@ -10,8 +10,8 @@ use axolotl_ledger::{Block, BlockError, ChainSpec, Transaction};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Chain, FollowFault, RawBlock, Rejection, StorageError, Timelines, ancestry, follow::Follower,
-    inner::receipts_of,
+    Chain, FollowFault, ImportRejection, RawBlock, StorageError, Timelines, ancestry,
+    follow::EpochFollower, shared::decode_verified_receipts,
 };
 
 /// Describes the last block of a backup or a disk, and the epoch after it. Archives store this.
@@ -67,33 +67,33 @@ impl Holdings {
     pub fn of(chain: &Chain) -> Result<Self, ReplayError> {
         Ok(Self {
             oldest_block: chain.oldest_block(),
-            position: History::up_to(chain, chain.head().height())?.position(),
+            position: HistoryVerifier::up_to(chain, chain.head().height())?.position(),
         })
     }
 }
 
 /// Verifies blocks by their certificates, without executing them.
 #[derive(Clone, Debug)]
-pub struct History(pub(crate) Follower);
+pub struct HistoryVerifier(pub(crate) EpochFollower);
 
-impl History {
+impl HistoryVerifier {
     /// Starts at the genesis.
     pub fn new(spec: Arc<ChainSpec>) -> Self {
-        Self(Follower::new(spec))
+        Self(EpochFollower::new(spec))
     }
 
     /// Follows the epochs of a local chain from the genesis up to its block at `head`.
     pub(crate) fn up_to(chain: &Chain, head: Height) -> Result<Self, ReplayError> {
         let mut history = Self::new(chain.spec().clone());
         for height in chain.epochs().epoch_blocks_below(head.next())? {
-            let Some(epoch_block) = chain.inner.raw_block(height)? else {
+            let Some(epoch_block) = chain.shared.raw_block(height)? else {
                 return Err(ReplayError::Missing(height));
             };
             history.follow(&epoch_block)?;
         }
 
         if head > chain.origin().height() {
-            let Some(head_block) = chain.inner.served_block(head)? else {
+            let Some(head_block) = chain.shared.raw_block_for_state_sync(head)? else {
                 return Err(ReplayError::Missing(head));
             };
             history.0.end_at(&head_block)?;
@@ -141,12 +141,12 @@ impl History {
         raw: &RawBlock,
         receipts: &[u8],
     ) -> Result<(), FollowFault> {
-        let block = ancestry::decode(self.0.spec(), &raw.block, false)?;
+        let block = ancestry::decode_final_block(self.0.spec(), &raw.block, false)?;
 
         // The receipts of a block without transactions may be stored as no bytes at all.
         let is_empty = block.transactions.is_empty() && receipts.is_empty();
-        if !is_empty && receipts_of(&block, Some(&receipts.to_vec().into())).is_err() {
-            return Err(FollowFault::OtherReceipts(Height(block.header.number)));
+        if !is_empty && decode_verified_receipts(&block, Some(&receipts.to_vec().into())).is_err() {
+            return Err(FollowFault::ReceiptsMismatch(Height(block.header.number)));
         }
 
         self.0.follow_decoded(raw, block).map(drop)
@@ -166,7 +166,7 @@ impl History {
             validators: set.members().to_vec(),
             quorum: set.quorum(),
             fewest_survivors: min_survivors(set),
-            generation: head.generation,
+            generation: head.authority_generation,
             ownership: set.ownership().cloned(),
         }
     }
@@ -183,7 +183,7 @@ pub enum ReplayError {
     Unproven(#[from] FollowFault),
     /// A block cannot be applied to the chain.
     #[error(transparent)]
-    Rejected(#[from] Rejection),
+    Rejected(#[from] ImportRejection),
     /// The disk failed.
     #[error(transparent)]
     Storage(#[from] StorageError),

@@ -29,7 +29,7 @@ pub struct AddressTransactions {
     /// Lowest height from which no transaction is missing.
     pub complete_from: Height,
     /// The block height and the index of each transaction.
-    pub places: Vec<(Height, usize)>,
+    pub positions: Vec<(Height, usize)>,
 }
 
 /// Searches the indexes of transactions, addresses and logs. Returned by [`Chain::indexes`].
@@ -44,8 +44,8 @@ impl ChainIndexes<'_> {
     ///
     /// # Errors
     /// When the store fails.
-    pub fn possible_places(&self, hash: &B256) -> Result<Vec<(Height, usize)>, StorageError> {
-        let positions = self.chain.inner.layers.possible_places(hash)?;
+    pub fn possible_positions(&self, hash: &B256) -> Result<Vec<(Height, usize)>, StorageError> {
+        let positions = self.chain.shared.layers.possible_positions(hash)?;
         let head = self.chain.head().height();
         Ok(positions
             .into_iter()
@@ -62,7 +62,7 @@ impl ChainIndexes<'_> {
         // A pruned or damaged block must not hide a transaction that is in another block. So it is
         // reported only after all positions have been tried.
         let mut fallback_result = Ok(TransactionLookup::Unknown);
-        for (height, index) in self.possible_places(hash)? {
+        for (height, index) in self.possible_positions(hash)? {
             match self.transaction_at(hash, height, index) {
                 Ok(TransactionLookup::Unknown) => {}
                 found @ Ok(TransactionLookup::Found(..)) => return found,
@@ -112,7 +112,7 @@ impl ChainIndexes<'_> {
         let start = to_stored_position(range.start.max((oldest_block, 0)));
         let end = to_stored_position(range.end.min((above_head, 0)));
 
-        let layers = &self.chain.inner.layers;
+        let layers = &self.chain.shared.layers;
         let Some((indexed_from, stored_positions)) =
             layers.transactions_of(address, start..end, order, max_count)?
         else {
@@ -121,7 +121,7 @@ impl ChainIndexes<'_> {
 
         Ok(Some(AddressTransactions {
             complete_from: Height(indexed_from).max(oldest_block),
-            places: stored_positions
+            positions: stored_positions
                 .into_iter()
                 .map(|(height, index)| (Height(height), index as usize))
                 .collect(),
@@ -180,7 +180,7 @@ impl ChainIndexes<'_> {
         terms: &[LogTerm],
         heights: &RangeInclusive<u64>,
     ) -> Result<Vec<u64>, StorageError> {
-        let layers = &self.chain.inner.layers;
+        let layers = &self.chain.shared.layers;
         let mut matching = Vec::new();
         for term in terms {
             matching.append(&mut layers.blocks_with_logs(*term, heights.clone())?);

@@ -64,33 +64,33 @@ impl OldBranches {
 /// The three layers, and the recent history. One lock guards them all.
 #[derive(Debug)]
 struct LayerStack {
-    tip: u64,
+    tip_height: u64,
     /// Number of blocks in the active layer.
-    count: u64,
+    active_blocks: u64,
     /// Gas that the blocks in the active layer used.
     active_gas: u64,
     /// Gas that the blocks in the frozen layer used.
     frozen_gas: u64,
     active: Pending,
     frozen: Option<Arc<Pending>>,
-    stored: Arc<CachedBase>,
+    cached_base: Arc<CachedBase>,
     /// One reverse diff for each block above the base. The last is the tip's.
-    history: VecDeque<Arc<Reverse>>,
+    reverse_diffs: VecDeque<Arc<Reverse>>,
     /// One entry for each of the newest blocks. The last is the tip's.
-    branches: VecDeque<OldBranches>,
-    branches_bytes: usize,
+    old_branches: VecDeque<OldBranches>,
+    old_branches_bytes: usize,
 }
 
 impl LayerStack {
     fn base(&self) -> &Arc<Base> {
-        &self.stored.base
+        &self.cached_base.base
     }
 
     /// Returns the index of the first entry above `height`, in a queue that has one entry per block
     /// and ends at the tip. Returns `None` if the queue does not reach back far enough, or `height`
     /// is above the tip.
     fn first_index_above<T>(&self, height: u64, per_block: &VecDeque<T>) -> Option<usize> {
-        let blocks_above = usize::try_from(self.tip.checked_sub(height)?).ok()?;
+        let blocks_above = usize::try_from(self.tip_height.checked_sub(height)?).ok()?;
         per_block.len().checked_sub(blocks_above)
     }
 
@@ -100,9 +100,13 @@ impl LayerStack {
         height: u64,
     ) -> Result<impl DoubleEndedIterator<Item = &StateDiff>, StateError> {
         let first = self
-            .first_index_above(height, &self.history)
+            .first_index_above(height, &self.reverse_diffs)
             .ok_or_else(|| not_retained(height))?;
-        Ok(self.history.iter().skip(first).map(|reverse| &reverse.diff))
+        Ok(self
+            .reverse_diffs
+            .iter()
+            .skip(first)
+            .map(|reverse| &reverse.diff))
     }
 
     /// Returns the layers above the base, newest first.
@@ -128,11 +132,11 @@ fn not_retained(height: u64) -> StateError {
 }
 
 /// A checkpoint, and the keys that each block between it and some other height changed.
-pub(super) type ChangedSince = (Arc<Base>, Vec<Changed>);
+pub(super) type CheckpointWithChanges = (Arc<Base>, Vec<Changed>);
 
 /// Size of the changes since the last checkpoint was started.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Size {
+pub(super) struct OverlaySize {
     pub(super) blocks: u64,
     pub(super) bytes: usize,
 }
@@ -142,11 +146,11 @@ pub(super) struct Size {
 pub(super) struct Layers {
     /// State sync replaces the store.
     store: RwLock<Arc<StateStore>>,
-    inner: RwLock<LayerStack>,
+    stack: RwLock<LayerStack>,
     /// Held from taking a view of the store until that view is the base, so that an older view
     /// never replaces a newer one.
-    views: Mutex<()>,
-    cache_bytes: usize,
+    view_order_lock: Mutex<()>,
+    trie_cache_bytes: usize,
 }
 
 impl Layers {
@@ -156,29 +160,29 @@ impl Layers {
         trie_cache_bytes: usize,
     ) -> Self {
         let stack = LayerStack {
-            tip: base.height(),
-            count: 0,
+            tip_height: base.height(),
+            active_blocks: 0,
             active_gas: 0,
             frozen_gas: 0,
             active: Pending::default(),
             frozen: None,
-            stored: Arc::new(CachedBase::new(base, trie_cache_bytes)),
-            history: VecDeque::new(),
-            branches: VecDeque::new(),
-            branches_bytes: 0,
+            cached_base: Arc::new(CachedBase::new(base, trie_cache_bytes)),
+            reverse_diffs: VecDeque::new(),
+            old_branches: VecDeque::new(),
+            old_branches_bytes: 0,
         };
         Self {
             store: RwLock::new(store.into()),
-            inner: RwLock::new(stack),
-            views: Mutex::default(),
-            cache_bytes: trie_cache_bytes,
+            stack: RwLock::new(stack),
+            view_order_lock: Mutex::default(),
+            trie_cache_bytes,
         }
     }
 
     /// Keeps other threads from replacing the base. Take this lock before taking the view of the
     /// store that is to become the base.
-    pub(super) fn order_views(&self) -> MutexGuard<'_, ()> {
-        self.views.lock()
+    pub(super) fn lock_view_order(&self) -> MutexGuard<'_, ()> {
+        self.view_order_lock.lock()
     }
 
     pub(super) fn store(&self) -> Arc<StateStore> {
@@ -188,9 +192,9 @@ impl Layers {
     /// Replaces the store and all layers by the state in another store. The caller must make sure
     /// that no checkpoint is being written.
     pub(super) fn replace(&self, store: Arc<StateStore>, base: Base) {
-        let new_layers = Self::new(store, base, self.cache_bytes);
+        let new_layers = Self::new(store, base, self.trie_cache_bytes);
         let new_store = new_layers.store.into_inner();
-        let new_stack = new_layers.inner.into_inner();
+        let new_stack = new_layers.stack.into_inner();
 
         let mut stack_guard = self.write();
         let mut store_guard = self.store.write();
@@ -206,7 +210,7 @@ impl Layers {
 
     /// Replaces the base by a newer view of the same checkpoint, after index entries or the genesis
     /// state were added to the store.
-    pub(super) fn refresh(&self, base: Base) {
+    pub(super) fn refresh_base(&self, base: Base) {
         let mut stack = self.write();
 
         // The view shows a checkpoint that was written meanwhile, whose writer will install it.
@@ -216,11 +220,11 @@ impl Layers {
 
         // If the store was empty, it may hold the genesis state now, and the cache would be stale.
         let new_base = if stack.base().leaves() == 0 {
-            CachedBase::new(base, self.cache_bytes)
+            CachedBase::new(base, self.trie_cache_bytes)
         } else {
-            stack.stored.with_base(base)
+            stack.cached_base.with_base(base)
         };
-        let old_base = std::mem::replace(&mut stack.stored, Arc::new(new_base));
+        let old_base = std::mem::replace(&mut stack.cached_base, Arc::new(new_base));
 
         // Release the lock first, so that readers do not wait while the old view is freed.
         drop(stack);
@@ -228,15 +232,15 @@ impl Layers {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, LayerStack> {
-        self.inner.read()
+        self.stack.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, LayerStack> {
-        self.inner.write()
+        self.stack.write()
     }
 
     /// Returns the lowest height whose state can be read.
-    pub(super) fn oldest(&self) -> u64 {
+    pub(super) fn oldest_height(&self) -> u64 {
         self.read().base().oldest()
     }
 
@@ -247,7 +251,7 @@ impl Layers {
 
     /// Returns the state at the last complete checkpoint, read through the trie cache.
     pub(super) fn cached_base(&self) -> Arc<CachedBase> {
-        Arc::clone(&self.read().stored)
+        Arc::clone(&self.read().cached_base)
     }
 
     /// Returns the gas that the blocks above the last complete checkpoint used.
@@ -257,10 +261,10 @@ impl Layers {
     }
 
     /// Returns the size of the active layer.
-    pub(super) fn size(&self) -> Size {
+    pub(super) fn active_size(&self) -> OverlaySize {
         let stack = self.read();
-        Size {
-            blocks: stack.count,
+        OverlaySize {
+            blocks: stack.active_blocks,
             bytes: stack.active.bytes,
         }
     }
@@ -287,8 +291,8 @@ impl Layers {
         let has_address_index = self.store().has_addresses();
 
         let mut stack = self.write();
-        stack.tip += 1;
-        stack.count += 1;
+        stack.tip_height += 1;
+        stack.active_blocks += 1;
         stack.active_gas = stack.active_gas.saturating_add(header.gas_used);
 
         let active = &mut stack.active;
@@ -302,15 +306,15 @@ impl Layers {
             active.epochs.push(header.number);
         }
 
-        stack.history.push_back(reverse);
-        stack.branches_bytes += old_branches.bytes;
-        stack.branches.push_back(old_branches);
+        stack.reverse_diffs.push_back(reverse);
+        stack.old_branches_bytes += old_branches.bytes;
+        stack.old_branches.push_back(old_branches);
 
         // The branches that the tip replaced always stay, even if they alone exceed the limit.
         let mut evicted = Vec::new();
-        while stack.branches_bytes > MAX_OLD_BRANCHES_BYTES && stack.branches.len() > 1 {
-            if let Some(oldest) = stack.branches.pop_front() {
-                stack.branches_bytes -= oldest.bytes;
+        while stack.old_branches_bytes > MAX_OLD_BRANCHES_BYTES && stack.old_branches.len() > 1 {
+            if let Some(oldest) = stack.old_branches.pop_front() {
+                stack.old_branches_bytes -= oldest.bytes;
                 evicted.push(oldest);
             }
         }
@@ -324,12 +328,12 @@ impl Layers {
     /// Returns `None` if the active layer has no block, or a checkpoint is being written already.
     pub(super) fn freeze(&self) -> Option<Arc<Pending>> {
         let mut stack = self.write();
-        if stack.frozen.is_some() || stack.count == 0 {
+        if stack.frozen.is_some() || stack.active_blocks == 0 {
             return None;
         }
 
         let frozen = Arc::new(std::mem::take(&mut stack.active));
-        stack.count = 0;
+        stack.active_blocks = 0;
         stack.frozen_gas = stack.active_gas;
         stack.active_gas = 0;
         stack.frozen = Some(Arc::clone(&frozen));
@@ -337,27 +341,27 @@ impl Layers {
     }
 
     /// Drops the frozen layer after it was written, and makes the new checkpoint the base.
-    pub(super) fn thaw(&self, base: Base) {
+    pub(super) fn finish_checkpoint(&self, base: Base) {
         let checkpoint_height = base.height();
         let (previous_base, frozen) = {
             let stack = self.read();
-            (Arc::clone(&stack.stored), stack.frozen.clone())
+            (Arc::clone(&stack.cached_base), stack.frozen.clone())
         };
         let frozen = frozen.expect("a checkpoint is written of frozen changes");
 
         // Update the trie cache without holding the lock, because that visits every changed key.
-        let new_base = Arc::new(previous_base.followed_by(base, &frozen.diff));
+        let new_base = Arc::new(previous_base.advance_to(base, &frozen.diff));
 
         let mut stack = self.write();
         let written_blocks = stack
-            .history
+            .reverse_diffs
             .iter()
             .take_while(|reverse| reverse.height <= checkpoint_height)
             .count();
         stack.frozen_gas = 0;
         let old_frozen = stack.frozen.take();
-        let old_reverse_diffs: Vec<_> = stack.history.drain(..written_blocks).collect();
-        let old_base = std::mem::replace(&mut stack.stored, new_base);
+        let old_reverse_diffs: Vec<_> = stack.reverse_diffs.drain(..written_blocks).collect();
+        let old_base = std::mem::replace(&mut stack.cached_base, new_base);
 
         // Release the lock first, so that readers do not wait while the old data is freed.
         drop(stack);
@@ -368,7 +372,7 @@ impl Layers {
 
     /// Returns the positions at which a transaction may be. The layers in memory index whole
     /// hashes, but the store may index only prefixes, and so return those of other transactions.
-    pub(super) fn possible_places(&self, hash: &B256) -> Result<Vec<TxPosition>, StoreError> {
+    pub(super) fn possible_positions(&self, hash: &B256) -> Result<Vec<TxPosition>, StoreError> {
         let stack = self.read();
         if let Some(position) = stack
             .layers()
@@ -383,7 +387,7 @@ impl Layers {
     }
 
     /// Returns the height of the block with this hash.
-    pub(super) fn block(&self, hash: &B256) -> Result<Option<u64>, StoreError> {
+    pub(super) fn height_of(&self, hash: &B256) -> Result<Option<u64>, StoreError> {
         let stack = self.read();
         if let Some(height) = stack.layers().find_map(|layer| layer.blocks.get(hash)) {
             return Ok(Some(*height));
@@ -477,11 +481,11 @@ impl Layers {
         &self,
         height: u64,
         max_changes: usize,
-    ) -> Result<Option<ChangedSince>, StateError> {
+    ) -> Result<Option<CheckpointWithChanges>, StateError> {
         let stack = self.read();
         let base = Arc::clone(stack.base());
         let mut changes: Vec<Changed> = stack
-            .history
+            .reverse_diffs
             .iter()
             .take_while(|reverse| reverse.height <= height)
             .map(|reverse| Changed::of(reverse))
@@ -513,7 +517,7 @@ impl StateAt {
     pub(super) fn has_branches(&self) -> bool {
         let stack = self.layers.read();
         stack
-            .first_index_above(self.height, &stack.branches)
+            .first_index_above(self.height, &stack.old_branches)
             .is_some()
     }
 }
@@ -540,7 +544,7 @@ impl FlatState for StateAt {
             }
         }
 
-        let base = Arc::clone(&stack.stored);
+        let base = Arc::clone(&stack.cached_base);
         drop(stack);
         base.account(key)
     }
@@ -564,7 +568,7 @@ impl FlatState for StateAt {
             }
         }
 
-        let base = Arc::clone(&stack.stored);
+        let base = Arc::clone(&stack.cached_base);
         drop(stack);
         base.storage(account, slot)
     }
@@ -578,7 +582,7 @@ impl FlatState for StateAt {
             }
         }
 
-        let base = Arc::clone(&stack.stored);
+        let base = Arc::clone(&stack.cached_base);
         drop(stack);
         base.code(hash)
     }
@@ -609,7 +613,7 @@ impl FlatState for StateAt {
             changes.accounts.extend(diff.accounts.range(lo..=hi));
         }
 
-        let base = Arc::clone(&stack.stored);
+        let base = Arc::clone(&stack.cached_base);
         drop(stack);
         Overlay::new(&*base, &changes).accounts_from(lo, hi, visit)
     }
@@ -646,7 +650,7 @@ impl FlatState for StateAt {
             overwrite_with(diff);
         }
 
-        let base = Arc::clone(&stack.stored);
+        let base = Arc::clone(&stack.cached_base);
         drop(stack);
         let changes = StateDiff {
             storage: BTreeMap::from([(*account, slots)]),
@@ -658,10 +662,10 @@ impl FlatState for StateAt {
     fn branch(&self, key: &BranchKey) -> Result<Option<Arc<Branch>>, StateError> {
         let stack = self.layers.read();
         let first = stack
-            .first_index_above(self.height, &stack.branches)
+            .first_index_above(self.height, &stack.old_branches)
             .ok_or_else(|| not_retained(self.height))?;
 
-        for old in stack.branches.iter().skip(first) {
+        for old in stack.old_branches.iter().skip(first) {
             if let Some(branch) = old.branches.get(key) {
                 return Ok(branch.clone());
             }
@@ -672,7 +676,7 @@ impl FlatState for StateAt {
             }
         }
 
-        let base = Arc::clone(&stack.stored);
+        let base = Arc::clone(&stack.cached_base);
         drop(stack);
         base.branch(key)
     }

@@ -29,7 +29,7 @@
 //!
 //! # State sync
 //!
-//! A node that is far behind copies the state of its peers ([`StateCopy`]), and then fetches the
+//! A node that is far behind copies the state of its peers ([`StateSyncDownload`]), and then fetches the
 //! blocks below ([`Backfill`]). Until then it may have no state at all: see [`Chain::lacks_state`].
 //! The same data in a file is a backup: see [`SnapshotFiles::export`].
 //!
@@ -56,7 +56,7 @@
 //!
 //! Single operations take the chain as an argument: [`serve_snapshot`], [`prune_blocks`],
 //! [`prune_bytes`], [`dump_state`], [`rewind_chain`], [`BlockReader::new`], [`AccountProof::new`],
-//! [`Holdings::of`] and [`Replacement::read`].
+//! [`Holdings::of`] and [`UnverifiedBlock::read`].
 //!
 //! # Locks
 //!
@@ -76,7 +76,6 @@ mod cache;
 mod certificates;
 mod chain;
 mod checkpoint;
-mod copy;
 mod cpu_budget;
 mod dump;
 mod epochs;
@@ -86,7 +85,6 @@ mod follow;
 mod format;
 mod history;
 mod indexes;
-mod inner;
 mod layers;
 mod lineage;
 mod metrics;
@@ -103,7 +101,9 @@ mod repair;
 mod rewind;
 mod scrub;
 mod serve;
+mod shared;
 mod snapshot_file;
+mod state_sync;
 pub mod stored;
 mod succession;
 #[cfg(test)]
@@ -115,41 +115,48 @@ mod types;
 #[cfg(test)]
 extern crate self as axolotl_chain;
 
-pub use apply::{BlockImporter, Execution, Rejection};
+pub use apply::{BlockImporter, FinalBlockExecution, ImportRejection};
 pub use axolotl_common::{Timeline, Timelines};
 pub use backfill::Backfill;
 pub use chain::Chain;
 pub use checkpoint::Checkpoints;
-pub use copy::{CopyFault, EpochWalk, StateCopy, StateSync, UnfinishedCopy};
 pub use cpu_budget::CpuBudget;
 pub use dump::{DumpContents, DumpError, DumpProgress, dump_state};
-pub use error::{FatalFault, RepairFault, ReplayFault, StateUnavailable, StorageError, Unusable};
-pub use feed::{BlockFeed, BlockResults, Frame};
-pub use follow::{EpochSurvey, FollowFault};
-pub use history::{History, Holdings, Position, ReplayError};
+pub use error::{
+    FatalFault, RepairFault, ReplayFault, StateUnavailable, StorageError, UnusableStore,
+};
+pub use feed::{BlockFeed, BlockFeedFrame, BlockResults};
+pub use follow::{EpochPrecheck, FollowFault};
+pub use history::{HistoryVerifier, Holdings, Position, ReplayError};
 pub use indexes::{AddressTransactions, ChainIndexes, TransactionLookup};
 pub use lineage::{Lineage, TrustedBlock};
 pub use metrics::ChainMetrics;
 pub use proofs::{AccountProof, SlotProof};
-pub use prune::{MIN_BLOCKS, prune_blocks, prune_bytes};
+pub use prune::{MIN_RETAINED_BLOCKS, prune_blocks, prune_bytes};
 pub use reader::{BlockReader, LogPosition};
-pub use recovery::{Activated, RecordError, RecoveryRecords, Staged};
-pub use repair::{Repairs, Replacement};
+pub use recovery::{RecordActivation, RecordError, RecoveryRecords, StoredDraft};
+pub use repair::{Repairs, UnverifiedBlock};
 pub use rewind::rewind_chain;
-pub use scrub::{Scrub, Scrubbed};
+pub use scrub::{BlockScrubOutcome, Scrub};
 pub use serve::{
-    MAX_FAILURE_BLOCKS, Requester, ServedBlock, SnapshotAnswer, SnapshotRequest, serve_snapshot,
+    MAX_FAILURE_BLOCKS, ServedBlock, SnapshotAnswer, SnapshotRequest, StateSyncRequester,
+    serve_snapshot,
 };
 pub use snapshot_file::{
     ExportProgress, SnapshotContents, SnapshotFileError, SnapshotFiles, older_blocks_in,
     read_snapshot_blocks, verify_epochs, verify_history, verify_snapshot, verify_state,
 };
+pub use state_sync::{
+    EpochWalk, StateSync, StateSyncDownload, StateSyncFault, UnfinishedStateSync,
+};
 pub use succession::{EpochChange, EpochHistory};
 pub use trie_cache::WarmUp;
-pub use types::{ChainStats, GenesisState, Head, RawBlock, Replay, StorageOptions, StoredBlock};
+pub use types::{
+    ChainStats, GenesisState, Head, RawBlock, ReplayProgress, StorageOptions, StoredBlock,
+};
 
 pub use axolotl_storage::state_store::{
     LogTerm, MIN_STATE_BLOCKS, Order, ScrubCursor, StateHistory,
 };
 
-use self::inner::Inner;
+use self::shared::SharedChainState;

@@ -11,20 +11,20 @@ use prometheus_client::metrics::histogram::Histogram;
 /// The durations that the chain measures. Clones record into the same histograms.
 #[derive(Clone, Debug)]
 pub struct ChainMetrics {
-    checkpoints: Histogram,
+    checkpoint_seconds: Histogram,
 }
 
 impl Default for ChainMetrics {
     fn default() -> Self {
         Self {
-            checkpoints: Histogram::new(CALL_BUCKETS),
+            checkpoint_seconds: Histogram::new(CALL_BUCKETS),
         }
     }
 }
 
 impl ChainMetrics {
-    pub(super) fn checkpointed(&self, duration: Duration) {
-        self.checkpoints.observe(duration.as_secs_f64());
+    pub(super) fn observe_checkpoint(&self, duration: Duration) {
+        self.checkpoint_seconds.observe(duration.as_secs_f64());
     }
 
     /// Declares and registers the metrics.
@@ -33,7 +33,7 @@ impl ChainMetrics {
             "axolotl_chain_checkpoint_seconds",
             &[],
             "Duration of writing a state checkpoint to the store, in the background",
-            self.checkpoints.clone(),
+            self.checkpoint_seconds.clone(),
         );
     }
 }

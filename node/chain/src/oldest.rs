@@ -14,7 +14,7 @@ use crate::{StorageError, layers::Layers};
 
 /// Raises the log's oldest block to the lowest one that the state at `checkpoint` has indexed, and
 /// stores that height.
-pub(super) fn settle(
+pub(super) fn determine_oldest_block(
     block_log: &BlockLog,
     layers: &Layers,
     checkpoint: Height,
@@ -26,7 +26,7 @@ pub(super) fn settle(
     let mut probe = undecided.start;
     while !undecided.is_empty() {
         match first_readable_block(block_log, probe..undecided.end)? {
-            Some((height, hash)) if layers.block(&hash)? != Some(height) => {
+            Some((height, hash)) if layers.height_of(&hash)? != Some(height) => {
                 undecided.start = height + 1;
             }
             _ => undecided.end = probe,

@@ -32,50 +32,50 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use super::{
-    GenesisState, Inner, Replay, StorageError, StorageOptions, StoredBlock,
+    GenesisState, ReplayProgress, SharedChainState, StorageError, StorageOptions, StoredBlock,
     cache::BlockCache,
     checkpoint::Checkpointer,
-    copy::finish_adoption,
     epochs::Tip,
-    error::{FatalFault, ReplayFault, Unusable},
-    format::follow_format,
-    inner::{MAX_NOTED, damaged},
+    error::{FatalFault, ReplayFault, UnusableStore},
+    format::enable_compact_formats_if_allowed,
     layers::{Layers, StateAt},
     metrics::ChainMetrics,
     oldest,
-    records::{RecordStore, Staging, reached},
+    records::{DraftStore, RecordStore, read_discarded_checkpoint},
+    shared::{MAX_DAMAGED_HEIGHTS, damage_error},
+    state_sync::finish_adoption,
 };
 
 /// Why an attempt to open the chain failed.
 enum OpenFailure {
     /// The state store is unusable, but can be rebuilt from the block log.
-    Rebuild(Unusable),
+    NeedsRebuild(UnusableStore),
     /// Rebuilding the state store would not help.
-    Final(StorageError),
+    Unrecoverable(StorageError),
 }
 
 impl OpenFailure {
     /// Returns the error to report if the store is new already, so that a rebuild is pointless.
     fn after_rebuild(self) -> StorageError {
         match self {
-            Self::Final(error) => error,
-            Self::Rebuild(why) => StorageError::fatal(FatalFault::Rebuilt(why)),
+            Self::Unrecoverable(error) => error,
+            Self::NeedsRebuild(why) => StorageError::fatal(FatalFault::UnusableAfterRebuild(why)),
         }
     }
 }
 
 impl From<StorageError> for OpenFailure {
     fn from(error: StorageError) -> Self {
-        Self::Final(error)
+        Self::Unrecoverable(error)
     }
 }
 
 impl From<StoreError> for OpenFailure {
     fn from(error: StoreError) -> Self {
         if error.is_damage() {
-            Self::Rebuild(Unusable::Damaged(error))
+            Self::NeedsRebuild(UnusableStore::Damaged(error))
         } else {
-            Self::Final(error.into())
+            Self::Unrecoverable(error.into())
         }
     }
 }
@@ -91,8 +91,8 @@ pub(super) fn open(
     spec: Arc<ChainSpec>,
     genesis: &GenesisState,
     mut options: StorageOptions,
-    on_progress: &mut dyn FnMut(Replay),
-) -> Result<Inner, StorageError> {
+    on_progress: &mut dyn FnMut(ReplayProgress),
+) -> Result<SharedChainState, StorageError> {
     options.access.create_dir(dir)?;
     let mut store_path = finish_adoption(dir, &options)?;
 
@@ -103,13 +103,13 @@ pub(super) fn open(
 
     // During a migration, do not wait for state sync: the peers are migrating too.
     if Replaced::Legacy.path(&store_path).exists() {
-        options.awaits_state_from = None;
+        options.min_blocks_for_state_sync = None;
     }
 
     let shared = match try_open(dir, &store_path, &spec, genesis, options, on_progress) {
         Ok(shared) => shared,
-        Err(OpenFailure::Final(error)) => return Err(error),
-        Err(OpenFailure::Rebuild(why)) => {
+        Err(OpenFailure::Unrecoverable(error)) => return Err(error),
+        Err(OpenFailure::NeedsRebuild(why)) => {
             let old_store_path = Replaced::Unusable.path(&store_path);
             tracing::warn!(
                 reason = %why, kept_until_rebuilt = %old_store_path.display(),
@@ -142,7 +142,10 @@ fn set_store_aside(
 }
 
 /// Opens a read-only chain a second time, with a state that is rebuilt from the genesis.
-pub(super) fn rebuilt(shared: &Inner, genesis: &GenesisState) -> Result<Inner, StorageError> {
+pub(super) fn reopen_from_genesis(
+    shared: &SharedChainState,
+    genesis: &GenesisState,
+) -> Result<SharedChainState, StorageError> {
     let store_path = shared.dir.join(READ_ONLY_REBUILD_FILE);
     try_open(
         &shared.dir,
@@ -171,8 +174,8 @@ fn try_open(
     spec: &Arc<ChainSpec>,
     genesis: &GenesisState,
     options: StorageOptions,
-    on_progress: &mut dyn FnMut(Replay),
-) -> Result<Inner, OpenFailure> {
+    on_progress: &mut dyn FnMut(ReplayProgress),
+) -> Result<SharedChainState, OpenFailure> {
     let store = open_store(store_path, &options)?
         .with_origin(spec.origin())
         .with_addresses(options.address_index)?;
@@ -182,7 +185,7 @@ fn try_open(
     // found damage, treat that as the cause of the failure.
     let result = open_with_store(store, dir, spec, genesis, options, on_progress);
     result.map_err(|failure| match store_damage.get() {
-        Some(damage) => OpenFailure::Rebuild(Unusable::DamagedBlock(*damage)),
+        Some(damage) => OpenFailure::NeedsRebuild(UnusableStore::DamagedBlock(*damage)),
         None => failure,
     })
 }
@@ -194,21 +197,21 @@ fn open_with_store(
     spec: &Arc<ChainSpec>,
     genesis: &GenesisState,
     options: StorageOptions,
-    on_progress: &mut dyn FnMut(Replay),
-) -> Result<Inner, OpenFailure> {
+    on_progress: &mut dyn FnMut(ReplayProgress),
+) -> Result<SharedChainState, OpenFailure> {
     let (stored_checkpoint, base) = store.base()?;
     let is_new_store = stored_checkpoint.is_none();
 
     // An interrupted load of the genesis accounts is not continued: the accounts that are already
     // in the store may have come from another genesis document.
     if is_new_store && store.copy_progress()?.is_some() {
-        return Err(OpenFailure::Rebuild(Unusable::Unfinished));
+        return Err(OpenFailure::NeedsRebuild(UnusableStore::PartialGenesis));
     }
 
     let checkpoint = stored_checkpoint.unwrap_or_else(|| Tip::genesis(spec).checkpoint(spec, 0));
     let expected_genesis = spec.genesis_hash_block();
     if checkpoint.genesis != expected_genesis {
-        return Err(OpenFailure::Final(StorageError::OtherChain {
+        return Err(OpenFailure::Unrecoverable(StorageError::OtherChain {
             found: checkpoint.genesis.to_string(),
             expected: expected_genesis.to_string(),
         }));
@@ -248,7 +251,7 @@ fn open_with_store(
     };
     let state_root = stored_root(&checkpoint_state).map_err(StorageError::from)?;
     if !lacks_state && state_root != checkpoint.header.state_root {
-        return Err(OpenFailure::Rebuild(Unusable::Root {
+        return Err(OpenFailure::NeedsRebuild(UnusableStore::RootMismatch {
             height: checkpoint_height,
             found: state_root,
             expected: checkpoint.header.state_root,
@@ -256,12 +259,12 @@ fn open_with_store(
     }
 
     if log_report.recounted {
-        oldest::settle(&block_log, &layers, checkpoint_height)?;
+        oldest::determine_oldest_block(&block_log, &layers, checkpoint_height)?;
     }
     let (checkpoint_proof, lost_heights) = read_checkpoint_proof(&block_log, checkpoint_height)?;
-    let tip = Tip::at(&checkpoint, checkpoint_proof)?;
+    let tip = Tip::from_checkpoint(&checkpoint, checkpoint_proof)?;
 
-    let shared = Inner {
+    let shared = SharedChainState {
         spec: Arc::clone(spec),
         dir: dir.to_owned(),
         options,
@@ -269,35 +272,35 @@ fn open_with_store(
         lacks_state: AtomicBool::new(lacks_state),
         logged_height_at_open: block_log.top(),
         log_scan_start_at_open: checkpoint.log_position,
-        reached: reached(dir)?,
-        damage_found: Mutex::new((!lost_heights.is_empty()).then(Instant::now)),
-        is_state_complete: AtomicBool::new(false),
-        blocks: Arc::new(block_log),
+        discarded_checkpoint: read_discarded_checkpoint(dir)?,
+        damage_last_found_at: Mutex::new((!lost_heights.is_empty()).then(Instant::now)),
+        are_replaced_stores_deleted: AtomicBool::new(false),
+        block_log: Arc::new(block_log),
         tip_lock: RwLock::default(),
         head: watch::Sender::new(Arc::clone(&tip.head)),
         tip: RwLock::new(tip),
         cores: Cores::available(),
-        cache: Mutex::new(BlockCache::new(options.block_cache_bytes)),
-        params: Mutex::default(),
-        compact_refused_at: Mutex::default(),
-        served: Mutex::default(),
-        oldest_moves: Mutex::default(),
+        block_cache: Mutex::new(BlockCache::new(options.block_cache_bytes)),
+        params_cache: Mutex::default(),
+        record_forbidding_compact_formats: Mutex::default(),
+        served_checkpoints: Mutex::default(),
+        oldest_block_lock: Mutex::default(),
         checkpointer: Mutex::new(Checkpointer::new(checkpoint_height.0)),
-        records: Mutex::new(RecordStore::open(&dir.join("epochs"), options.access)?),
-        staging: Mutex::new(Staging::open(&dir.join("staged"), options.access)?),
-        damaged: watch::Sender::new(lost_heights),
-        failed: OnceLock::new(),
+        record_store: Mutex::new(RecordStore::open(&dir.join("epochs"), options.access)?),
+        draft_store: Mutex::new(DraftStore::open(&dir.join("staged"), options.access)?),
+        damaged_heights: watch::Sender::new(lost_heights),
+        fatal_fault: OnceLock::new(),
         metrics: ChainMetrics::default(),
-        genesis: Arc::new(genesis_block(spec)),
+        genesis_block: Arc::new(genesis_block(spec)),
     };
 
-    follow_format(&shared)?;
+    enable_compact_formats_if_allowed(&shared)?;
     if lacks_state {
         tracing::info!("no local state yet; joining by state sync");
     } else {
         replay(&shared, on_progress)?;
     }
-    drop_staged(&shared)?;
+    clear_obsolete_draft(&shared)?;
     Ok(shared)
 }
 
@@ -338,7 +341,7 @@ fn should_await_state_sync(
     }
 
     // State sync is preferred if the replay would take long, or would have to fetch blocks first.
-    let Some(min_blocks) = options.awaits_state_from else {
+    let Some(min_blocks) = options.min_blocks_for_state_sync else {
         return false;
     };
     origin.blocks_up_to(block_log.top()) >= min_blocks
@@ -363,7 +366,9 @@ fn write_genesis(
             let state_root = load_genesis(path, scratch_dir, store).map_err(StorageError::fatal)?;
             if state_root != spec.genesis_block.header.state_root {
                 let path = path.clone();
-                return Err(StorageError::fatal(FatalFault::OtherAccounts { path }).into());
+                return Err(
+                    StorageError::fatal(FatalFault::GenesisAccountsMismatch { path }).into(),
+                );
             }
         }
     }
@@ -377,7 +382,10 @@ fn write_genesis(
 }
 
 /// Implements [`Chain::build_state`](super::Chain::build_state).
-pub(super) fn build_state(shared: &Inner, genesis: &GenesisState) -> Result<(), StorageError> {
+pub(super) fn build_state(
+    shared: &SharedChainState,
+    genesis: &GenesisState,
+) -> Result<(), StorageError> {
     if !shared.lacks_state() {
         return Ok(());
     }
@@ -385,12 +393,12 @@ pub(super) fn build_state(shared: &Inner, genesis: &GenesisState) -> Result<(), 
     let store = shared.layers.store();
     let base = write_genesis(&store, &shared.dir, &shared.spec, genesis)
         .map_err(OpenFailure::after_rebuild)?;
-    shared.layers.refresh(base);
-    shared.has_state();
+    shared.layers.refresh_base(base);
+    shared.mark_state_present();
 
     // The replay makes blocks visible, so they must be durable first. An attempt at state sync may
     // have written blocks that begin epochs since the log was opened.
-    shared.blocks.sync()?;
+    shared.block_log.sync()?;
     replay(shared, &mut |_| {})?;
     shared.publish()
 }
@@ -412,7 +420,11 @@ fn read_checkpoint_proof(
     checkpoint: Height,
 ) -> Result<(Option<BlockProof>, BTreeSet<Height>), StorageError> {
     let mut lost_heights = BTreeSet::new();
-    for height in (0..=checkpoint.0).rev().take(MAX_NOTED).map(Height) {
+    for height in (0..=checkpoint.0)
+        .rev()
+        .take(MAX_DAMAGED_HEIGHTS)
+        .map(Height)
+    {
         let record = match block_log.read(height) {
             Ok(record) => record,
             Err(BlockLogError::Damaged { .. }) => {
@@ -433,13 +445,16 @@ fn read_checkpoint_proof(
 }
 
 /// Executes the logged blocks above the tip again, and stops at the first that cannot be read.
-fn replay(shared: &Inner, on_progress: &mut dyn FnMut(Replay)) -> Result<(), StorageError> {
+fn replay(
+    shared: &SharedChainState,
+    on_progress: &mut dyn FnMut(ReplayProgress),
+) -> Result<(), StorageError> {
     let first_height = shared.tip().head.height().next();
     let last_height = shared.logged_height_at_open;
     let total_blocks = last_height.0.saturating_sub(first_height.0 - 1);
-    let progress_before = |height: Height| Replay {
-        done: height.0 - first_height.0,
-        total: total_blocks,
+    let progress_before = |height: Height| ReplayProgress {
+        replayed_blocks: height.0 - first_height.0,
+        total_blocks,
     };
 
     activate_stored_records_and_set_head(shared)?;
@@ -454,11 +469,11 @@ fn replay(shared: &Inner, on_progress: &mut dyn FnMut(Replay)) -> Result<(), Sto
 
         // The block may become the head at once, because the log was synced when it was opened.
         activate_stored_records_and_set_head(shared)?;
-        follow_format(shared)?;
+        enable_compact_formats_if_allowed(shared)?;
 
         // Write checkpoints on the way, to bound the memory of a long replay.
-        let overlay = shared.layers.size();
-        if overlay.bytes >= shared.checkpoints().overlay_bytes()
+        let overlay = shared.layers.active_size();
+        if overlay.bytes >= shared.checkpoints().overlay_limit_bytes()
             || overlay.blocks >= shared.options.checkpoint_blocks
         {
             shared.checkpoints().write_now()?;
@@ -471,11 +486,14 @@ fn replay(shared: &Inner, on_progress: &mut dyn FnMut(Replay)) -> Result<(), Sto
 }
 
 /// Reads the next block to replay. Logs an error and returns `None` if it is pruned or damaged.
-fn read_for_replay(shared: &Inner, height: Height) -> Result<Option<StoredBlock>, StorageError> {
-    let read_result = match shared.blocks.read(height) {
-        Ok(Some(record)) => decode(&shared.spec, &record),
+fn read_for_replay(
+    shared: &SharedChainState,
+    height: Height,
+) -> Result<Option<StoredBlock>, StorageError> {
+    let read_result = match shared.block_log.read(height) {
+        Ok(Some(record)) => decode_stored_block(&shared.spec, &record),
         Ok(None) => {
-            let oldest = shared.blocks.oldest();
+            let oldest = shared.block_log.oldest();
             tracing::error!(
                 %height, %oldest,
                 "the state store was lost and older blocks were pruned: fetching all blocks from peers that have them; if \
@@ -501,7 +519,11 @@ fn read_for_replay(shared: &Inner, height: Height) -> Result<Option<StoredBlock>
 
 /// Executes a logged block on the tip and applies it. Restores what the disk lacks of the block's
 /// receipts and epoch records.
-fn replay_block(shared: &Inner, height: Height, stored: StoredBlock) -> Result<(), StorageError> {
+fn replay_block(
+    shared: &SharedChainState,
+    height: Height,
+    stored: StoredBlock,
+) -> Result<(), StorageError> {
     let replay_error = |why: ReplayFault| StorageError::Replay { height, why };
     restore_carried_record(shared, &stored.block)?;
 
@@ -525,32 +547,36 @@ fn replay_block(shared: &Inner, height: Height, stored: StoredBlock) -> Result<(
     // those of the last block.
     let has_lost_failures = height == shared.logged_height_at_open
         && failures::are_missing(&stored.receipts)
-        && shared.blocks.failures(height)?.is_none();
+        && shared.block_log.failures(height)?.is_none();
 
     // Log the block again if its results are incomplete. Receipts are missing, for example, from
     // the blocks that state sync stored while it followed the epochs.
     if stored.receipts_lost || has_lost_failures {
-        shared.log(&executed, &proof)?;
-        shared.blocks.sync()?;
+        shared.log_executed_block(&executed, &proof)?;
+        shared.block_log.sync()?;
     }
 
     // A crash may have come after an adopted block was logged, but before its record was stored.
     if let Some(signed) = proof.record() {
-        shared.records.lock().put_if_absent(signed)?;
+        shared.record_store.lock().put_if_absent(signed)?;
     }
     shared.apply(executed, proof)
 }
 
 /// Continues a replay that had stopped at a damaged block. Implements
 /// [`Chain::resume_replay`](super::Chain::resume_replay).
-pub(super) fn resume_replay(shared: &Inner) -> Result<bool, StorageError> {
+pub(super) fn resume_replay(shared: &SharedChainState) -> Result<bool, StorageError> {
     let old_tip = shared.tip().head;
     if old_tip.height() >= shared.logged_height_at_open || shared.lacks_state() {
         return Ok(false);
     }
 
     // After a forced recovery, the rest of the log may belong to an abandoned timeline.
-    let next_record = shared.blocks.read(old_tip.height().next()).ok().flatten();
+    let next_record = shared
+        .block_log
+        .read(old_tip.height().next())
+        .ok()
+        .flatten();
     let next_block_extends_tip = next_record.is_some_and(|record| {
         record
             .header()
@@ -558,18 +584,22 @@ pub(super) fn resume_replay(shared: &Inner) -> Result<bool, StorageError> {
     });
     if next_block_extends_tip {
         replay(shared, &mut |_| {})?;
-        drop_staged(shared)?;
+        clear_obsolete_draft(shared)?;
     }
 
     Ok(shared.tip().head.height() > old_tip.height())
 }
 
 /// Activates the stored records whose base is the tip, and makes the tip the head.
-fn activate_stored_records_and_set_head(shared: &Inner) -> Result<(), StorageError> {
+fn activate_stored_records_and_set_head(shared: &SharedChainState) -> Result<(), StorageError> {
     let mut tip = shared.tip();
-    for signed in shared.records.lock().at(tip.head.height(), usize::MAX)? {
-        if tip.awaits(&signed.record) {
-            tip = tip.under(&shared.spec, signed);
+    for signed in shared
+        .record_store
+        .lock()
+        .at_base(tip.head.height(), usize::MAX)?
+    {
+        if tip.is_next_record(&signed.record) {
+            tip = tip.after_record(&shared.spec, signed);
         }
     }
 
@@ -580,22 +610,22 @@ fn activate_stored_records_and_set_head(shared: &Inner) -> Result<(), StorageErr
 
 /// Stores and activates the recovery or forced record that `block` carries, unless it is in force
 /// already. The first block of an epoch thus restores a record that the record store has lost.
-fn restore_carried_record(shared: &Inner, block: &Block) -> Result<(), StorageError> {
+fn restore_carried_record(shared: &SharedChainState, block: &Block) -> Result<(), StorageError> {
     let tip = shared.tip();
     if let Some(signed) = block.record()
         && signed.record.kind.takes_effect_between_blocks()
-        && tip.awaits(&signed.record)
+        && tip.is_next_record(&signed.record)
     {
-        shared.records.lock().put_if_absent(&signed)?;
-        shared.set_tip(tip.under(&shared.spec, Arc::new(signed)));
+        shared.record_store.lock().put_if_absent(&signed)?;
+        shared.set_tip(tip.after_record(&shared.spec, Arc::new(signed)));
     }
     Ok(())
 }
 
 /// Removes the staged draft if the chain has reached or passed its epoch.
-pub(super) fn drop_staged(shared: &Inner) -> Result<(), StorageError> {
+pub(super) fn clear_obsolete_draft(shared: &SharedChainState) -> Result<(), StorageError> {
     let epoch_in_force = shared.tip().head.validators.epoch();
-    let mut draft_store = shared.staging.lock();
+    let mut draft_store = shared.draft_store.lock();
     match draft_store.get() {
         Some(staged) if staged.draft.number <= epoch_in_force => draft_store.clear(),
         _ => Ok(()),
@@ -603,12 +633,15 @@ pub(super) fn drop_staged(shared: &Inner) -> Result<(), StorageError> {
 }
 
 /// Decodes a record of the block log, and checks that its proof is for its block.
-pub(super) fn decode(spec: &ChainSpec, record: &BlockRecord) -> Result<StoredBlock, StorageError> {
-    let as_damage = |why: RecordFault| damaged(record, why);
+pub(super) fn decode_stored_block(
+    spec: &ChainSpec,
+    record: &BlockRecord,
+) -> Result<StoredBlock, StorageError> {
+    let as_damage = |why: RecordFault| damage_error(record, why);
     let block = decode_block(spec, record).map_err(as_damage)?;
     let receipts = record.receipts().map_err(as_damage)?;
     let hash = block.hash();
-    let proof = proof_of(record, block.header.number, hash).map_err(as_damage)?;
+    let proof = matching_proof(record, block.header.number, hash).map_err(as_damage)?;
 
     Ok(StoredBlock {
         receipts_lost: receipts.is_none() && !block.transactions.is_empty(),
@@ -628,14 +661,14 @@ fn decode_block(spec: &ChainSpec, record: &BlockRecord) -> Result<Block, RecordF
     }
 
     let mut transactions = Vec::with_capacity(senders.len());
-    for (encoded, sender) in transactions_in(record)?.into_iter().zip(senders) {
+    for (encoded, sender) in encoded_transactions(record)?.into_iter().zip(senders) {
         transactions.push(Arc::new(Transaction::from_stored(encoded, sender)?));
     }
     Ok(Block::decode_with(record.block(), |_| Ok(transactions))?)
 }
 
 /// Returns the encoded transactions of a record, which must hold a sender for each or for none.
-pub(super) fn transactions_in(record: &BlockRecord) -> Result<Vec<&[u8]>, RecordFault> {
+pub(super) fn encoded_transactions(record: &BlockRecord) -> Result<Vec<&[u8]>, RecordFault> {
     let transactions = raw_transactions(record.block()).map_err(BlockError::from)?;
     let sender_count = record.raw_senders().len();
     if sender_count != 0 && sender_count != transactions.len() {
@@ -645,7 +678,7 @@ pub(super) fn transactions_in(record: &BlockRecord) -> Result<Vec<&[u8]>, Record
 }
 
 /// Returns the proof in a record, which must be that of the block with this number and hash.
-pub(super) fn proof_of(
+pub(super) fn matching_proof(
     record: &BlockRecord,
     number: u64,
     hash: B256,

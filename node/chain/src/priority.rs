@@ -25,8 +25,8 @@ pub(super) fn at_low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> Resul
     let outcome = thread::scope(|scope| {
         let worker = thread::Builder::new()
             .spawn_scoped(scope, work_at_low_priority)
-            .map_err(FatalFault::Thread)?;
-        worker.join().map_err(|_| FatalFault::Panic)
+            .map_err(FatalFault::ThreadSpawn)?;
+        worker.join().map_err(|_| FatalFault::ThreadPanic)
     });
     outcome.map_err(StorageError::fatal)
 }

@@ -83,7 +83,7 @@ impl AccountProof {
         // This call only checks that the state is available: what it returns has no tries.
         chain.state(height)?;
 
-        let state = chain.inner.state_at(height.0);
+        let state = chain.shared.state_at(height.0);
         state.with_tries(|state| prove_account_and_slots(state, address, slots))
     }
 }

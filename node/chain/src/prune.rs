@@ -10,12 +10,19 @@ use super::{Chain, StorageError};
 
 /// Number of blocks below the head that are never pruned. Consensus may still ask for them, and so
 /// may a peer that was briefly offline.
-pub const MIN_BLOCKS: u64 = 1_000;
+pub const MIN_RETAINED_BLOCKS: u64 = 1_000;
 
 /// Returns the lowest height that must not be pruned. `lowest_needed` is the lowest height that
 /// another node may still need.
-fn bound(head: Height, checkpoint: u64, retained_blocks: u64, lowest_needed: Height) -> Height {
-    let lowest_retained = head.0.saturating_sub(retained_blocks.max(MIN_BLOCKS));
+fn lowest_height_to_keep(
+    head: Height,
+    checkpoint: u64,
+    retained_blocks: u64,
+    lowest_needed: Height,
+) -> Height {
+    let lowest_retained = head
+        .0
+        .saturating_sub(retained_blocks.max(MIN_RETAINED_BLOCKS));
     Height(lowest_retained.min(checkpoint).min(lowest_needed.0))
 }
 
@@ -33,7 +40,7 @@ pub fn prune_blocks(
     retained_blocks: u64,
     lowest_needed: Height,
 ) -> Result<(), StorageError> {
-    chain.inner.check()?;
+    chain.shared.ensure_not_failed()?;
 
     // An epoch record travels in a block's requests. An unreadable block may have one too.
     let empty_requests_hash = Some(requests_hash(&[]));
@@ -44,15 +51,19 @@ pub fn prune_blocks(
         may_carry_record || block.proof().map_or(true, |proof| proof.record().is_some())
     };
 
-    let _oldest_block_guard = chain.inner.oldest_moves.lock();
+    let _oldest_block_guard = chain.shared.oldest_block_lock.lock();
 
     // Use the last complete checkpoint, not one that is still being written: after a crash, the
     // blocks above the complete one are replayed.
-    let checkpoint = chain.inner.layers.base().height();
-    let lowest_served = chain.inner.served.lock().lowest(Instant::now());
+    let checkpoint = chain.shared.layers.base().height();
+    let lowest_served = chain
+        .shared
+        .served_checkpoints
+        .lock()
+        .lowest_height(Instant::now());
     let lowest_needed = lowest_served.map_or(lowest_needed, |served| served.min(lowest_needed));
     let head = chain.head().height();
-    let keep_from = bound(head, checkpoint, retained_blocks, lowest_needed);
+    let keep_from = lowest_height_to_keep(head, checkpoint, retained_blocks, lowest_needed);
 
     // After state sync, the log may still hold earlier blocks below a gap. They do not count as
     // held, so there is nothing to prune until the limit is above the oldest held block.
@@ -60,8 +71,11 @@ pub fn prune_blocks(
         return Ok(());
     }
 
-    let result = chain.inner.blocks.drop_below(keep_from, &may_begin_epoch);
-    let has_pruned = chain.inner.keep_failure(result.map_err(Into::into))?;
+    let result = chain
+        .shared
+        .block_log
+        .drop_below(keep_from, &may_begin_epoch);
+    let has_pruned = chain.shared.remember_if_fatal(result.map_err(Into::into))?;
     if has_pruned {
         let oldest = chain.oldest_block();
         tracing::info!(%oldest, "pruned old blocks");
@@ -74,8 +88,12 @@ pub fn prune_blocks(
 /// # Errors
 /// When the block log fails.
 pub fn prune_bytes(chain: &Chain, bytes: u64, lowest_needed: Height) -> Result<(), StorageError> {
-    let sufficient_height = chain.inner.blocks.height_freeing(bytes)?;
-    prune_blocks(chain, MIN_BLOCKS, lowest_needed.min(sufficient_height))
+    let sufficient_height = chain.shared.block_log.height_freeing(bytes)?;
+    prune_blocks(
+        chain,
+        MIN_RETAINED_BLOCKS,
+        lowest_needed.min(sufficient_height),
+    )
 }
 
 #[cfg(test)]
@@ -92,7 +110,7 @@ mod tests {
             (50_000, 49_000, 10_000, Height(7), 7),
             (500, 500, 10, far, 0),
         ] {
-            let found = bound(Height(head), checkpoint, keep, needed);
+            let found = lowest_height_to_keep(Height(head), checkpoint, keep, needed);
             assert_eq!(found, Height(expected), "{head} {checkpoint} {keep}");
         }
     }

@@ -18,13 +18,13 @@ use axolotl_storage::block_log::{BlockRecord, RecordFault, split_receipts};
 
 use super::{
     Chain, StorageError, StoredBlock,
-    inner::damaged,
-    open::{proof_of, transactions_in},
+    open::{encoded_transactions, matching_proof},
+    shared::damage_error,
 };
 
 /// A block with at most this many transactions is decoded whole and cached, because reading only a
 /// part of it would save little.
-pub(super) const FEW_TRANSACTIONS: usize = 8;
+pub(super) const MAX_SMALL_BLOCK_TRANSACTIONS: usize = 8;
 
 /// The position of a log in its block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,32 +65,32 @@ impl BlockReader {
         }
         match chain.cached_block(height) {
             Some(block) => Ok(Some(block.into())),
-            None => chain.inner.note_damage(Self::from_log(chain, height)),
+            None => chain.shared.note_if_damaged(Self::from_log(chain, height)),
         }
     }
 
     fn from_log(chain: &Chain, height: Height) -> Result<Option<Self>, StorageError> {
-        let Some(record) = chain.inner.blocks.read(height)? else {
+        let Some(record) = chain.shared.block_log.read(height)? else {
             return Ok(None);
         };
 
         let is_small = match record.raw_senders().len() {
             // A backfilled block may be stored without senders. Decoding it would recover every
             // sender from its signature, so only a block without transactions counts as small.
-            0 => !transactions_in(&record).is_ok_and(|transactions| !transactions.is_empty()),
-            sender_count => sender_count <= FEW_TRANSACTIONS,
+            0 => !encoded_transactions(&record).is_ok_and(|transactions| !transactions.is_empty()),
+            sender_count => sender_count <= MAX_SMALL_BLOCK_TRANSACTIONS,
         };
-        let should_cache = is_small || chain.inner.cache.lock().note_partial_read(height.0);
+        let should_cache = is_small || chain.shared.block_cache.lock().note_partial_read(height.0);
         if should_cache {
-            let block = Arc::new(chain.inner.decoded(&record)?);
-            chain.inner.cache.lock().insert(Arc::clone(&block));
+            let block = Arc::new(chain.shared.decode_with_failures(&record)?);
+            chain.shared.block_cache.lock().insert(Arc::clone(&block));
             return Ok(Some(block.into()));
         }
 
         // Check that the header matches the height and the proof, as decoding the block would.
-        let header = record.header().map_err(|why| damaged(&record, why))?;
+        let header = record.header().map_err(|why| damage_error(&record, why))?;
         let hash = header.hash_slow();
-        proof_of(&record, header.number, hash).map_err(|why| damaged(&record, why))?;
+        matching_proof(&record, header.number, hash).map_err(|why| damage_error(&record, why))?;
 
         let encoded = EncodedBlock {
             chain: chain.clone(),
@@ -143,7 +143,7 @@ impl BlockReader {
                 Ok(stored.block.transactions.get(index).map(|tx| tx.hash()))
             }
             BlockForm::Encoded(block) => {
-                let transactions = block.note_if_damaged(transactions_in(&block.record))?;
+                let transactions = block.note_if_damaged(encoded_transactions(&block.record))?;
                 Ok(transactions.get(index).map(keccak256))
             }
         }
@@ -242,12 +242,12 @@ struct EncodedBlock {
 impl EncodedBlock {
     /// Passes the result of decoding a part through, and notes the block for repair if it failed.
     fn note_if_damaged<T>(&self, result: Result<T, RecordFault>) -> Result<T, StorageError> {
-        let result = result.map_err(|why| damaged(&self.record, why));
-        self.chain.inner.note_damage(result)
+        let result = result.map_err(|why| damage_error(&self.record, why));
+        self.chain.shared.note_if_damaged(result)
     }
 
     fn transaction(&self, index: usize) -> Result<Option<Tx>, RecordFault> {
-        let transactions = transactions_in(&self.record)?;
+        let transactions = encoded_transactions(&self.record)?;
         let Some(encoded) = transactions.get(index) else {
             return Ok(None);
         };
@@ -288,7 +288,7 @@ impl EncodedBlock {
 
     /// Returns why the failed transaction at an index failed, if the reason is stored.
     fn failure(&self, index: usize) -> Result<Option<Failure>, StorageError> {
-        let Some(encoded) = self.chain.inner.blocks.failures(self.record.height())? else {
+        let Some(encoded) = self.chain.shared.block_log.failures(self.record.height())? else {
             return Ok(None);
         };
 
@@ -305,7 +305,7 @@ impl EncodedBlock {
         &self,
         mut find: impl FnMut(usize, &[u8], &[Log]) -> Option<B>,
     ) -> Result<Option<B>, RecordFault> {
-        let transactions = transactions_in(&self.record)?;
+        let transactions = encoded_transactions(&self.record)?;
         let with_receipts = transactions.into_iter().zip(self.encoded_receipts());
 
         for (index, (encoded_tx, encoded_receipt)) in with_receipts.enumerate() {

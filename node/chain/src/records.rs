@@ -27,7 +27,7 @@ use axolotl_ledger::block::MAX_ENCODED_BYTES;
 use axolotl_storage::Access;
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use super::{StorageError, error::FatalFault, recovery::Staged};
+use super::{StorageError, error::FatalFault, recovery::StoredDraft};
 
 const RECORD_MAGIC: &[u8; 8] = b"AXEPOCH1";
 const STAGED_MAGIC: &[u8; 8] = b"AXSTAGE1";
@@ -79,7 +79,7 @@ fn invalid_data(why: &'static str) -> io::Error {
 
 /// Returns the epoch and height of the highest checkpoint that release 0.5 discarded because the
 /// block log had lost its blocks. Both are zero if the file is missing or damaged.
-pub(super) fn reached(dir: &Path) -> Result<(Epoch, Height), StorageError> {
+pub(super) fn read_discarded_checkpoint(dir: &Path) -> Result<(Epoch, Height), StorageError> {
     let path = dir.join(REACHED_FILE);
     let contents = read_checksummed(&path, REACHED_MAGIC, 16, borsh::from_slice)?;
     Ok(contents.and_then(Result::ok).unwrap_or_default())
@@ -91,10 +91,10 @@ pub(super) fn reached(dir: &Path) -> Result<(Epoch, Height), StorageError> {
 pub(super) struct RecordStore {
     dir: PathBuf,
     /// The base height and the epoch of each stored record.
-    known: BTreeSet<(Height, Epoch)>,
+    index: BTreeSet<(Height, Epoch)>,
     access: Access,
     /// Records that were added with read-only access, and so exist only in memory.
-    unwritten: BTreeMap<Epoch, Arc<SignedRecord>>,
+    unwritten_records: BTreeMap<Epoch, Arc<SignedRecord>>,
     newest: Option<Arc<SignedRecord>>,
 }
 
@@ -103,9 +103,9 @@ impl RecordStore {
         access.create_dir(dir)?;
         let mut store = Self {
             dir: dir.to_owned(),
-            known: BTreeSet::new(),
+            index: BTreeSet::new(),
             access,
-            unwritten: BTreeMap::new(),
+            unwritten_records: BTreeMap::new(),
             newest: None,
         };
         if !dir.exists() {
@@ -116,7 +116,7 @@ impl RecordStore {
             let entry = entry.at("list", dir)?;
 
             // Skip files with other names, which interrupted writes leave behind.
-            let Some(epoch) = entry.file_name().to_str().and_then(number_of) else {
+            let Some(epoch) = entry.file_name().to_str().and_then(epoch_of_file_name) else {
                 continue;
             };
             if let Some(signed) = store.read(epoch)? {
@@ -132,7 +132,7 @@ impl RecordStore {
 
     /// Reads the record of an epoch. A damaged record is logged, and treated as missing.
     fn read(&self, epoch: Epoch) -> Result<Option<SignedRecord>, StorageError> {
-        if let Some(signed) = self.unwritten.get(&epoch) {
+        if let Some(signed) = self.unwritten_records.get(&epoch) {
             return Ok(Some(SignedRecord::clone(signed)));
         }
 
@@ -155,7 +155,7 @@ impl RecordStore {
 
     fn add_to_index(&mut self, signed: Arc<SignedRecord>) {
         let epoch = signed.record.number;
-        self.known.insert((signed.record.base_height, epoch));
+        self.index.insert((signed.record.base_height, epoch));
 
         let is_newest = self
             .newest
@@ -172,7 +172,7 @@ impl RecordStore {
         match self.access {
             Access::ReadWrite => write_checksummed(&self.path(epoch), RECORD_MAGIC, &**signed)?,
             Access::ReadOnly => {
-                self.unwritten.insert(epoch, Arc::clone(signed));
+                self.unwritten_records.insert(epoch, Arc::clone(signed));
             }
         }
 
@@ -183,7 +183,7 @@ impl RecordStore {
     /// Stores a record that came with a block, unless it is stored already.
     pub(super) fn put_if_absent(&mut self, signed: &SignedRecord) -> Result<(), StorageError> {
         let key = (signed.record.base_height, signed.record.number);
-        if self.known.contains(&key) {
+        if self.index.contains(&key) {
             return Ok(());
         }
         self.put(&Arc::new(signed.clone()))
@@ -191,7 +191,7 @@ impl RecordStore {
 
     /// Returns the records with this base, in the order in which they took effect. Stops at a
     /// damaged record, and before `max_bytes` are exceeded. The first record may exceed that limit.
-    pub(super) fn at(
+    pub(super) fn at_base(
         &self,
         base: Height,
         max_bytes: usize,
@@ -200,7 +200,7 @@ impl RecordStore {
         let mut total_bytes = 0;
 
         let keys_with_base = (base, Epoch(0))..=(base, Epoch(u64::MAX));
-        for (_, epoch) in self.known.range(keys_with_base) {
+        for (_, epoch) in self.index.range(keys_with_base) {
             let Some(signed) = self.read(*epoch)? else {
                 break;
             };
@@ -216,8 +216,8 @@ impl RecordStore {
 
     /// Returns the records whose base is at this height or above, in the order in which they took
     /// effect. Skips damaged records.
-    pub(super) fn since(&self, base: Height) -> Result<Vec<SignedRecord>, StorageError> {
-        self.known
+    pub(super) fn at_or_above_base(&self, base: Height) -> Result<Vec<SignedRecord>, StorageError> {
+        self.index
             .range((base, Epoch(0))..)
             .filter_map(|(_, epoch)| self.read(*epoch).transpose())
             .collect()
@@ -230,7 +230,7 @@ impl RecordStore {
 }
 
 /// Returns the epoch whose record has this file name; `None` for the name of any other file.
-fn number_of(file_name: &str) -> Option<Epoch> {
+fn epoch_of_file_name(file_name: &str) -> Option<Epoch> {
     let is_twenty_digits =
         file_name.len() == 20 && file_name.bytes().all(|byte| byte.is_ascii_digit());
     if !is_twenty_digits {
@@ -249,25 +249,28 @@ struct StagedFile {
 
 /// The staged draft, in memory and on disk.
 #[derive(Debug)]
-pub(super) struct Staging {
+pub(super) struct DraftStore {
     path: PathBuf,
-    staged: Option<Arc<Staged>>,
+    staged: Option<Arc<StoredDraft>>,
     access: Access,
 }
 
-impl Staging {
+impl DraftStore {
     pub(super) fn open(path: &Path, access: Access) -> Result<Self, StorageError> {
         let decode = StagedFile::try_from_slice;
         let staged = match read_checksummed(path, STAGED_MAGIC, MAX_STAGED_BYTES, decode)? {
             None => None,
-            Some(Ok(file)) => Some(Arc::new(Staged {
+            Some(Ok(file)) => Some(Arc::new(StoredDraft {
                 ballot: file.ballot,
                 draft: file.draft,
                 block: file.block.map(Bytes::from),
             })),
             Some(Err(source)) => {
                 let path = path.to_owned();
-                return Err(StorageError::fatal(FatalFault::Staged { path, source }));
+                return Err(StorageError::fatal(FatalFault::DamagedDraft {
+                    path,
+                    source,
+                }));
             }
         };
 
@@ -278,12 +281,12 @@ impl Staging {
         })
     }
 
-    pub(super) fn get(&self) -> Option<Arc<Staged>> {
+    pub(super) fn get(&self) -> Option<Arc<StoredDraft>> {
         self.staged.clone()
     }
 
     /// Stores a draft durably, replacing the one that was staged before.
-    pub(super) fn put(&mut self, staged: Staged) -> Result<(), StorageError> {
+    pub(super) fn put(&mut self, staged: StoredDraft) -> Result<(), StorageError> {
         let file = StagedFile {
             ballot: staged.ballot,
             draft: staged.draft.clone(),
@@ -310,10 +313,14 @@ mod tests {
 
     #[test]
     fn only_file_names_of_twenty_digits_are_parsed_as_epochs() {
-        assert_eq!(number_of("00000000000000000007"), Some(Epoch(7)));
+        assert_eq!(epoch_of_file_name("00000000000000000007"), Some(Epoch(7)));
         for name in ["7", "0000000000000000000x", "00000000000000000007.tmp"] {
-            assert_eq!(number_of(name), None, "{name}");
+            assert_eq!(epoch_of_file_name(name), None, "{name}");
         }
-        assert_eq!(number_of("99999999999999999999"), None, "above 64 bits");
+        assert_eq!(
+            epoch_of_file_name("99999999999999999999"),
+            None,
+            "above 64 bits"
+        );
     }
 }

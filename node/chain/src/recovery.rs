@@ -29,7 +29,7 @@ use axolotl_common::{
 use axolotl_ledger::{Block, ExecutedBlock, ExecutionError, Unlimited, read_header};
 
 use super::{
-    FatalFault, Inner, StorageError, StoredBlock,
+    FatalFault, SharedChainState, StorageError, StoredBlock,
     epochs::{self, Tip},
     follow::undecodable,
 };
@@ -39,7 +39,7 @@ pub type RecordError = RecordValidationError<StorageError>;
 
 /// The draft of a record that is not signed yet, as this node has staged it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Staged {
+pub struct StoredDraft {
     /// The ballot of the recovery attempt that had the draft staged.
     pub ballot: Ballot,
     /// The record, without its signature and acknowledgements.
@@ -50,15 +50,15 @@ pub struct Staged {
 
 /// The result of activating a record.
 #[derive(Clone, Debug)]
-pub enum Activated {
+pub enum RecordActivation {
     /// The record has just taken effect, and the head has its validators. The height is unchanged
     /// unless the record adopted a block.
-    Now {
+    TookEffect {
         /// The adopted block, now final and visible.
         adopted: Option<Arc<StoredBlock>>,
     },
     /// The record was in force already, and may have been succeeded. Nothing changed.
-    Before,
+    AlreadyInForce,
 }
 
 impl From<StorageError> for RecordError {
@@ -71,7 +71,7 @@ impl From<StorageError> for RecordError {
 /// [`Chain::recovery`](crate::Chain::recovery).
 #[derive(Clone, Copy, Debug)]
 pub struct RecoveryRecords<'a> {
-    pub(super) inner: &'a Inner,
+    pub(super) shared: &'a SharedChainState,
 }
 
 impl RecoveryRecords<'_> {
@@ -89,11 +89,11 @@ impl RecoveryRecords<'_> {
         &self,
         record: &SignedRecord,
         block: Option<&[u8]>,
-    ) -> Result<Activated, RecordError> {
-        self.inner.check()?;
+    ) -> Result<RecordActivation, RecordError> {
+        self.shared.ensure_not_failed()?;
         let result = self.try_activate(record, block);
         if let Err(RecordError::Storage(error)) = &result {
-            self.inner.note_failure(error);
+            self.shared.remember_fatal_error(error);
         }
         result
     }
@@ -113,22 +113,22 @@ impl RecoveryRecords<'_> {
         draft: &EpochRecord,
         block: Option<&[u8]>,
     ) -> Result<(), RecordError> {
-        self.inner.check()?;
+        self.shared.ensure_not_failed()?;
         let result = self.try_stage(ballot, draft, block);
         if let Err(RecordError::Storage(error)) = &result {
-            self.inner.note_failure(error);
+            self.shared.remember_fatal_error(error);
         }
         result
     }
 
     /// Returns the staged draft. It survives restarts until a record takes effect.
-    pub fn staged(&self) -> Option<Arc<Staged>> {
-        self.inner.staging.lock().get()
+    pub fn staged(&self) -> Option<Arc<StoredDraft>> {
+        self.shared.draft_store.lock().get()
     }
 
     /// Returns the newest recovery or forced record of this chain.
     pub fn newest_record(&self) -> Option<Arc<SignedRecord>> {
-        self.inner.records.lock().newest()
+        self.shared.record_store.lock().newest()
     }
 
     /// Returns the stored recovery, forced and restart records whose base is at this height or
@@ -137,27 +137,27 @@ impl RecoveryRecords<'_> {
     /// # Errors
     /// When the disk fails.
     pub fn records_since(&self, base: Height) -> Result<Vec<SignedRecord>, StorageError> {
-        self.inner.records.lock().since(base)
+        self.shared.record_store.lock().at_or_above_base(base)
     }
 
     /// Calls `inspect` with the view of the chain at its tip against which records are validated.
     pub fn with_view<T>(&self, inspect: impl FnOnce(&ChainView<'_>) -> T) -> T {
-        self.with_view_at(&self.inner.tip(), inspect)
+        self.with_view_at(&self.shared.tip(), inspect)
     }
 
     fn try_activate(
         &self,
         signed: &SignedRecord,
         given_block: Option<&[u8]>,
-    ) -> Result<Activated, RecordError> {
+    ) -> Result<RecordActivation, RecordError> {
         let record = &signed.record;
-        self.inner.publish()?;
-        let tip_guard = self.inner.tip_lock.write();
-        let tip = self.inner.tip();
+        self.shared.publish()?;
+        let tip_guard = self.shared.tip_lock.write();
+        let tip = self.shared.tip();
 
         // The staged block can serve only if it was staged for the same base block.
         let base_hash = record.handover.as_ref().map(|handover| handover.base);
-        let staged = self.inner.staging.lock().get();
+        let staged = self.shared.draft_store.lock().get();
         let staged_block = staged.as_ref().and_then(|staged| {
             let staged_base_hash = staged.draft.handover.as_ref().map(|handover| handover.base);
             let block = staged.block.as_ref()?;
@@ -165,11 +165,13 @@ impl RecoveryRecords<'_> {
         });
 
         let validated = self.with_view_at(&tip, |view| {
-            let executor = AdoptedBlockExecutor { chain: self.inner };
+            let executor = AdoptedBlockExecutor {
+                shared: self.shared,
+            };
             validate_record(view, signed, given_block.or(staged_block), &executor)
         })?;
         let Some(validated) = validated else {
-            return Ok(Activated::Before);
+            return Ok(RecordActivation::AlreadyInForce);
         };
 
         let signed = Arc::new(signed.clone());
@@ -179,15 +181,15 @@ impl RecoveryRecords<'_> {
                 // Make the block durable before the record. After a crash, the record can be
                 // restored from the block's proof, but not the block from the record.
                 let proof = BlockProof::Record(Box::new((*signed).clone()));
-                self.inner.log(&executed, &proof)?;
-                self.inner.blocks.sync().map_err(StorageError::from)?;
-                self.inner.records.lock().put(&signed)?;
-                self.inner.apply(executed, proof)?;
+                self.shared.log_executed_block(&executed, &proof)?;
+                self.shared.block_log.sync().map_err(StorageError::from)?;
+                self.shared.record_store.lock().put(&signed)?;
+                self.shared.apply(executed, proof)?;
             }
             None => {
-                self.inner.records.lock().put(&signed)?;
-                self.inner
-                    .set_tip(tip.under(&self.inner.spec, Arc::clone(&signed)));
+                self.shared.record_store.lock().put(&signed)?;
+                self.shared
+                    .set_tip(tip.after_record(&self.shared.spec, Arc::clone(&signed)));
             }
         }
         drop(tip_guard);
@@ -197,16 +199,16 @@ impl RecoveryRecords<'_> {
             block = ?base_hash, adopted = adopts_block,
             "a record that was not decided by consensus is now in force"
         );
-        self.inner.publish()?;
-        self.inner.staging.lock().clear()?;
+        self.shared.publish()?;
+        self.shared.draft_store.lock().clear()?;
 
         // Applying the adopted block has put it into the cache.
         let adopted = if adopts_block {
-            self.inner.cache.lock().get(record.base_height.0)
+            self.shared.block_cache.lock().get(record.base_height.0)
         } else {
             None
         };
-        Ok(Activated::Now { adopted })
+        Ok(RecordActivation::TookEffect { adopted })
     }
 
     fn try_stage(
@@ -215,18 +217,25 @@ impl RecoveryRecords<'_> {
         draft: &EpochRecord,
         given_block: Option<&[u8]>,
     ) -> Result<(), RecordError> {
-        self.inner.publish()?;
-        let staged_ballot = self.inner.staging.lock().get().map(|staged| staged.ballot);
+        self.shared.publish()?;
+        let staged_ballot = self
+            .shared
+            .draft_store
+            .lock()
+            .get()
+            .map(|staged| staged.ballot);
 
-        let _tip_guard = self.inner.tip_lock.read();
-        let validated = self.with_view_at(&self.inner.tip(), |view| {
-            let executor = AdoptedBlockExecutor { chain: self.inner };
+        let _tip_guard = self.shared.tip_lock.read();
+        let validated = self.with_view_at(&self.shared.tip(), |view| {
+            let executor = AdoptedBlockExecutor {
+                shared: self.shared,
+            };
             validate_draft(view, (ballot, staged_ballot), draft, given_block, &executor)
         })?;
 
         // The block was executed only to validate it. Activating the record executes it again.
         let block = validated.adopted_block.map(|executed| executed.bytes);
-        Ok(self.inner.staging.lock().put(Staged {
+        Ok(self.shared.draft_store.lock().put(StoredDraft {
             ballot,
             draft: draft.clone(),
             block,
@@ -236,16 +245,16 @@ impl RecoveryRecords<'_> {
     /// Calls `inspect` with the view of the chain at `tip` against which records are validated.
     fn with_view_at<T>(&self, tip: &Tip, inspect: impl FnOnce(&ChainView<'_>) -> T) -> T {
         let block_hash_at = |height| {
-            let block = self.inner.raw_block(height).ok().flatten();
+            let block = self.shared.raw_block(height).ok().flatten();
             block.and_then(|raw| raw.proof.block())
         };
-        inspect(&tip.view(&self.inner.spec, &block_hash_at))
+        inspect(&tip.view(&self.shared.spec, &block_hash_at))
     }
 }
 
 /// Executes the block that a record adopts, on the tip.
 struct AdoptedBlockExecutor<'a> {
-    chain: &'a Inner,
+    shared: &'a SharedChainState,
 }
 
 impl CheckDraft for AdoptedBlockExecutor<'_> {}
@@ -256,7 +265,7 @@ impl ExecuteAdopted for AdoptedBlockExecutor<'_> {
 
     fn hash(&self, block: &[u8]) -> Result<Hash, BlockFault> {
         // Apply only the size limit that holds at all heights. Execution checks the exact one.
-        let ceiling = self.chain.spec.block_bytes_ceiling();
+        let ceiling = self.shared.spec.block_bytes_ceiling();
         if block.len() > axolotl_ledger::params::max_encoded_bytes(ceiling) {
             return Err(BlockFault::Size(block.len()));
         }
@@ -266,10 +275,10 @@ impl ExecuteAdopted for AdoptedBlockExecutor<'_> {
     }
 
     fn execute(&self, block: &[u8]) -> Result<ExecutedAdoptedBlock<ExecutedBlock>, RecordError> {
-        let spec = &self.chain.spec;
+        let spec = &self.shared.spec;
         let block = Block::decode(block, spec.chain.id, &|_| None).map_err(undecodable)?;
 
-        let result = self.chain.execute(block, &Unlimited);
+        let result = self.shared.execute(block, &Unlimited);
         let executed = result.map_err(|error| match error {
             ExecutionError::Invalid(why) => BlockFault::Invalid {
                 detail: why.to_string(),
@@ -282,7 +291,7 @@ impl ExecuteAdopted for AdoptedBlockExecutor<'_> {
             }
         })?;
 
-        let planned_set = epochs::planned(spec, &executed.block);
+        let planned_set = epochs::planned_validator_set(spec, &executed.block);
         Ok(ExecutedAdoptedBlock {
             executed,
             planned_set,

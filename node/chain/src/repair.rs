@@ -17,10 +17,10 @@ use tokio::sync::watch;
 
 use super::{
     Chain, StorageError,
-    epochs::{is_signed, set_of},
+    epochs::{is_signed_by_authority, validator_set_of},
     error::RepairFault,
-    follow::has_body,
-    inner::{damaged, receipts_of},
+    follow::body_matches_header,
+    shared::{damage_error, decode_verified_receipts},
 };
 
 /// Limit on the log records that one search for a block without receipts reads.
@@ -28,7 +28,7 @@ const MAX_SEARCHED_BLOCKS: usize = 4_096;
 
 /// A block with its proof and results, as a peer or a backup supplies it: not yet verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Replacement {
+pub struct UnverifiedBlock {
     /// The encoded block.
     pub block: Bytes,
     /// Proof that the block is final.
@@ -39,13 +39,13 @@ pub struct Replacement {
     pub failures: Option<Vec<u8>>,
 }
 
-impl Replacement {
+impl UnverifiedBlock {
     /// Reads a block to pass it to another node. Returns `None` if the log lacks the block.
     ///
     /// # Errors
     /// If the block's record is damaged, or the log fails.
     pub fn read(chain: &Chain, height: Height) -> Result<Option<Self>, StorageError> {
-        Self::from_log(&chain.inner.blocks, height)
+        Self::from_log(&chain.shared.block_log, height)
     }
 
     pub(super) fn from_log(log: &BlockLog, height: Height) -> Result<Option<Self>, StorageError> {
@@ -53,7 +53,7 @@ impl Replacement {
             return Ok(None);
         };
 
-        let proof = record.proof().map_err(|why| damaged(&record, why))?;
+        let proof = record.proof().map_err(|why| damage_error(&record, why))?;
         let receipts = record.encoded_receipts().unwrap_or_default();
         let failures = if receipts.is_empty() {
             None
@@ -71,8 +71,11 @@ impl Replacement {
 
     /// Decodes the receipts, verifies them against `block`, and attaches the failures if those
     /// match. Returns `None` if the block has transactions, but came without receipts.
-    pub(super) fn receipts_of(&self, block: &Block) -> Result<Option<Vec<Receipt>>, RepairFault> {
-        let mut receipts = receipts_of(block, self.receipts.as_ref())?;
+    pub(super) fn verified_receipts(
+        &self,
+        block: &Block,
+    ) -> Result<Option<Vec<Receipt>>, RepairFault> {
+        let mut receipts = decode_verified_receipts(block, self.receipts.as_ref())?;
         if block.transactions.is_empty() {
             return Ok(Some(Vec::new()));
         }
@@ -95,25 +98,25 @@ pub struct Repairs<'a> {
 
 impl Repairs<'_> {
     /// Subscribes to the heights of blocks that were found damaged and are not repaired yet.
-    pub fn damaged(&self) -> watch::Receiver<BTreeSet<Height>> {
-        self.chain.inner.damaged.subscribe()
+    pub fn subscribe_damaged(&self) -> watch::Receiver<BTreeSet<Height>> {
+        self.chain.shared.damaged_heights.subscribe()
     }
 
     /// Records the current time as that at which a block was last found damaged or lost.
     pub fn note_damage_found(&self) {
-        self.chain.inner.note_damage_found();
+        self.chain.shared.note_damage_found();
     }
 
     /// Returns when this process last found a damaged or lost block, even one that is now repaired.
-    pub fn damage_found(&self) -> Option<Instant> {
-        *self.chain.inner.damage_found.lock()
+    pub fn damage_found_at(&self) -> Option<Instant> {
+        *self.chain.shared.damage_last_found_at.lock()
     }
 
     /// Executes a block again to recreate its receipts. The caller must have verified that the
     /// block is final, because it is executed without a time limit.
     ///
     /// Returns `None` if that fails, for example because the parent's state is no longer kept.
-    pub fn with_receipts(&self, block: Bytes, proof: BlockProof) -> Option<Replacement> {
+    pub fn recreate_receipts(&self, block: Bytes, proof: BlockProof) -> Option<UnverifiedBlock> {
         let spec = self.chain.spec();
         let parent_height = Height(proof.height().0.checked_sub(1)?);
         let parent_state = self.chain.state(parent_height).ok()?;
@@ -123,7 +126,7 @@ impl Repairs<'_> {
             .ok()?
             .receipts;
 
-        Some(Replacement {
+        Some(UnverifiedBlock {
             block,
             proof,
             receipts: Some(encode_receipts(&receipts).into()),
@@ -137,12 +140,16 @@ impl Repairs<'_> {
     /// [`StorageError::Repair`] if it is not this chain's block at that height, or its proof is
     /// invalid; and as [`EpochHistory::validators_at`](crate::EpochHistory::validators_at). Nothing
     /// is changed then.
-    pub fn repair(&self, height: Height, replacement: &Replacement) -> Result<(), StorageError> {
-        self.chain.inner.check()?;
+    pub fn repair(
+        &self,
+        height: Height,
+        replacement: &UnverifiedBlock,
+    ) -> Result<(), StorageError> {
+        self.chain.shared.ensure_not_failed()?;
         let result = self
             .verify_replacement(height, replacement)
             .and_then(|block| self.log_replacement(&block, replacement));
-        self.chain.inner.keep_failure(result)
+        self.chain.shared.remember_if_fatal(result)
     }
 
     /// Verifies that `replacement` is this chain's final block at `height`, and returns it decoded.
@@ -150,7 +157,7 @@ impl Repairs<'_> {
     fn verify_replacement(
         &self,
         height: Height,
-        replacement: &Replacement,
+        replacement: &UnverifiedBlock,
     ) -> Result<Block, StorageError> {
         let refused = |why: RepairFault| StorageError::Repair { height, why };
         let spec = self.chain.spec();
@@ -162,7 +169,7 @@ impl Repairs<'_> {
         // A block that the chain holds must be in the index. But state sync also logs the blocks
         // that begin epochs, which are not indexed until backfill reaches them. For such a block
         // the proof is enough.
-        let indexed_height = self.chain.inner.layers.block(&hash)?;
+        let indexed_height = self.chain.shared.layers.height_of(&hash)?;
         let is_expected = match indexed_height {
             Some(indexed_height) => indexed_height == height.0,
             None => height < self.chain.oldest_block() || self.may_never_have_held(height)?,
@@ -173,7 +180,7 @@ impl Repairs<'_> {
         if proof.block() != Some(Hash(hash.0)) || proof.height() != height {
             return Err(refused(RepairFault::OtherProof));
         }
-        if !has_body(&block) {
+        if !body_matches_header(&block) {
             return Err(refused(RepairFault::OtherBody));
         }
 
@@ -182,7 +189,7 @@ impl Repairs<'_> {
         let is_indexed = indexed_height.is_some();
         let validators = match block.record() {
             Some(signed) if is_indexed && signed.record.kind.takes_effect_between_blocks() => {
-                set_of(spec, &signed.record)
+                validator_set_of(spec, &signed.record)
             }
             _ => self.chain.epochs().validators_at(height)?,
         };
@@ -191,7 +198,12 @@ impl Repairs<'_> {
                 .verify(&spec.chain, &validators)
                 .map_err(|why| refused(why.into()))?,
             BlockProof::Record(signed) => {
-                if !is_signed(spec, &validators, self.chain.sets().values(), signed) {
+                if !is_signed_by_authority(
+                    spec,
+                    &validators,
+                    self.chain.validator_sets().values(),
+                    signed,
+                ) {
                     return Err(refused(RepairFault::OtherProof));
                 }
             }
@@ -210,7 +222,7 @@ impl Repairs<'_> {
     /// the peer: a node that joined by state sync and lost its whole block log no longer knows
     /// where its blocks began.
     fn may_never_have_held(&self, height: Height) -> Result<bool, StorageError> {
-        Ok(height < self.chain.head().height() && !self.chain.inner.blocks.has(height)?)
+        Ok(height < self.chain.head().height() && !self.chain.shared.block_log.has(height)?)
     }
 
     /// Raises the oldest block above a final block that the index lacks, so that backfill fetches
@@ -230,10 +242,10 @@ impl Repairs<'_> {
             return Err(StorageError::Repair { height, why });
         }
 
-        let _oldest_guard = self.chain.inner.oldest_moves.lock();
+        let _oldest_guard = self.chain.shared.oldest_block_lock.lock();
         let oldest = height.next().max(self.chain.oldest_block());
         tracing::debug!(%oldest, "this node never held the blocks below this one; backfilling them");
-        Ok(self.chain.inner.blocks.set_oldest(oldest)?)
+        Ok(self.chain.shared.block_log.set_oldest(oldest)?)
     }
 
     /// Verifies the receipts of an already verified block, and logs both instead of the damaged
@@ -241,28 +253,28 @@ impl Repairs<'_> {
     fn log_replacement(
         &self,
         block: &Block,
-        replacement: &Replacement,
+        replacement: &UnverifiedBlock,
     ) -> Result<(), StorageError> {
-        let inner = &self.chain.inner;
+        let inner = &self.chain.shared;
         let height = Height(block.header.number);
         let proof = &replacement.proof;
         let mut receipts = replacement
-            .receipts_of(block)
+            .verified_receipts(block)
             .map_err(|why| StorageError::Repair { height, why })?;
 
         // Keep pruning from dropping the damaged record while it is being replaced.
-        let _oldest_guard = inner.oldest_moves.lock();
+        let _oldest_guard = inner.oldest_block_lock.lock();
 
         // If only the certificate was bad, the old record still has valid receipts. Keep them,
         // because no other node may have them any more.
         if receipts.is_none()
-            && let Ok(Some(stored)) = inner.stored(height)
+            && let Ok(Some(stored)) = inner.read_block(height)
             && !stored.receipts_lost
         {
             receipts = Some(stored.receipts);
         }
 
-        let marks = inner.blocks.marks();
+        let marks = inner.block_log.marks();
         let this_block = BlockRanges::of(height, height);
         if let Some(receipts) = &receipts {
             // A block that lacked its receipts was indexed without its logs.
@@ -278,8 +290,8 @@ impl Repairs<'_> {
         // updating the log's index.
         let _tip_guard = inner.tip_lock.read();
         inner.log_block(block, &replacement.block, proof, receipts.as_deref())?;
-        inner.blocks.sync()?;
-        inner.cache.lock().remove(height.0);
+        inner.block_log.sync()?;
+        inner.block_cache.lock().remove(height.0);
         if receipts.is_some() {
             marks.note_with_receipts(&this_block)?;
         }
@@ -294,7 +306,7 @@ impl Repairs<'_> {
         }
 
         inner
-            .damaged
+            .damaged_heights
             .send_if_modified(|damaged_heights| damaged_heights.remove(&height));
         Ok(())
     }
@@ -303,7 +315,7 @@ impl Repairs<'_> {
     /// some of these blocks may have receipts.
     pub fn without_receipts(&self) -> BlockRanges {
         let held_blocks = BlockRanges::of(self.chain.oldest_block(), self.chain.head().height());
-        let marks = self.chain.inner.blocks.marks();
+        let marks = self.chain.shared.block_log.marks();
         marks.without_receipts().intersection(&held_blocks)
     }
 
@@ -317,8 +329,8 @@ impl Repairs<'_> {
         &self,
         among: &BlockRanges,
     ) -> Result<Option<Height>, StorageError> {
-        let blocks = &self.chain.inner.blocks;
-        let _oldest_guard = self.chain.inner.oldest_moves.lock();
+        let blocks = &self.chain.shared.block_log;
+        let _oldest_guard = self.chain.shared.oldest_block_lock.lock();
 
         let marked = self.without_receipts().intersection(among);
         let newest_first = marked.iter().flatten().rev().map(Height);
@@ -348,7 +360,7 @@ impl Repairs<'_> {
     /// the log.
     pub fn has_lost_head(&self) -> bool {
         let head = self.chain.head();
-        head.certificate.is_none() && self.chain.inner.raw_block(head.height()).is_err()
+        head.certificate.is_none() && self.chain.shared.raw_block(head.height()).is_err()
     }
 
     /// Reads and checks about `budget_bytes` of the state store. Returns where to continue, or
@@ -362,7 +374,7 @@ impl Repairs<'_> {
         from: ScrubCursor,
         budget_bytes: usize,
     ) -> Result<Option<ScrubCursor>, StorageError> {
-        Ok(self.chain.inner.layers.store().scrub(from, budget_bytes)?)
+        Ok(self.chain.shared.layers.store().scrub(from, budget_bytes)?)
     }
 
     /// Checks that no earlier read has found damage in the state store. Reads nothing itself.
@@ -370,6 +382,6 @@ impl Repairs<'_> {
     /// # Errors
     /// If damage was found. The process must exit, as for [`Self::scrub_store`].
     pub fn check_store(&self) -> Result<(), StorageError> {
-        Ok(self.chain.inner.layers.store().check_damage()?)
+        Ok(self.chain.shared.layers.store().check_damage()?)
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use axolotl_common::Height;
 use axolotl_storage::{Access, state_store::Pending};
 
-use crate::{Chain, GenesisState, History, StorageError, open};
+use crate::{Chain, GenesisState, HistoryVerifier, StorageError, open};
 
 /// Returns the chain at its last readable block below the head. The state comes from the state
 /// history or, if that does not reach back far enough, from replaying all blocks since the genesis.
@@ -20,7 +20,7 @@ use crate::{Chain, GenesisState, History, StorageError, open};
 /// # Panics
 /// Unless access is read-only: a running node must never give up a final block.
 pub fn rewind_chain(chain: Chain, genesis: &GenesisState) -> Result<Chain, StorageError> {
-    let shared = &chain.inner;
+    let shared = &chain.shared;
     assert_eq!(shared.options.access, Access::ReadOnly);
 
     let heights_with_state = chain.oldest_state().0..chain.head().height().0;
@@ -35,13 +35,13 @@ pub fn rewind_chain(chain: Chain, genesis: &GenesisState) -> Result<Chain, Stora
             .state_at(height.0)
             .diff_from_checkpoint(usize::MAX)
             .ok()?;
-        let history = History::up_to(&chain, height).ok()?;
+        let history = HistoryVerifier::up_to(&chain, height).ok()?;
         Some((history, diff))
     });
     let Some((history, diff)) = rollback else {
-        let reopened = open::rebuilt(shared, genesis)?;
+        let reopened = open::reopen_from_genesis(shared, genesis)?;
         return Ok(Chain {
-            inner: Arc::new(reopened),
+            shared: Arc::new(reopened),
         });
     };
 

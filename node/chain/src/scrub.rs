@@ -5,23 +5,26 @@ use axolotl_common::{BlockRanges, Height};
 use axolotl_ledger::{Block, block::requests_hash, read_header};
 use axolotl_storage::block_log::{BlockRecord, RecordFault};
 
-use super::{Chain, StorageError, certificates::ProofCheck, inner::damaged, open::decode};
+use super::{
+    Chain, StorageError, certificates::StoredProofVerifier, open::decode_stored_block,
+    shared::damage_error,
+};
 
 /// One pass over the block log, from older to newer blocks.
 #[derive(Clone, Debug)]
 pub struct Scrub {
     chain: Chain,
     /// Height of the block that the next step reads.
-    next: Height,
+    next_height: Height,
     /// The `requests_hash` in the header of a block that has no requests, and so carries no record.
-    no_requests: B256,
+    empty_requests_hash: B256,
 }
 
 /// The result of one step of a scrub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scrubbed {
+pub enum BlockScrubOutcome {
     /// The block is undamaged, and its record has this many bytes; 0 if the block was pruned.
-    Whole(usize),
+    Intact(usize),
     /// The block at this height is damaged; see [`Repairs::repair`](crate::Repairs::repair).
     Damaged(Height),
     /// Every block up to the head was read.
@@ -32,8 +35,8 @@ impl Scrub {
     /// Starts a pass at the first block of the chain.
     pub fn new(chain: Chain) -> Self {
         Self {
-            next: chain.spec().origin().first_block(),
-            no_requests: requests_hash(&[]),
+            next_height: chain.spec().origin().first_block(),
+            empty_requests_hash: requests_hash(&[]),
             chain,
         }
     }
@@ -41,25 +44,25 @@ impl Scrub {
     /// Starts a pass at `height`.
     pub fn at(chain: Chain, height: Height) -> Self {
         Self {
-            next: height,
+            next_height: height,
             ..Self::new(chain)
         }
     }
 
-    /// Reads and checks the next block. After [`Scrubbed::Damaged`], the next step reads the same
+    /// Reads and checks the next block. After [`BlockScrubOutcome::Damaged`], the next step reads the same
     /// block again, unless the caller skips it.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn step(&mut self) -> Result<Scrubbed, StorageError> {
-        let inner = &self.chain.inner;
-        let height = self.next;
+    pub fn step(&mut self) -> Result<BlockScrubOutcome, StorageError> {
+        let inner = &self.chain.shared;
+        let height = self.next_height;
         if height > self.chain.head().height() {
-            return Ok(Scrubbed::End);
+            return Ok(BlockScrubOutcome::End);
         }
 
-        let read = inner.blocks.read(height).map_err(StorageError::from);
-        let was_reported_damaged = inner.damaged.borrow().contains(&height);
+        let read = inner.block_log.read(height).map_err(StorageError::from);
+        let was_reported_damaged = inner.damaged_heights.borrow().contains(&height);
         let record_bytes = match read {
             Ok(Some(record)) => {
                 // A reported block may have a valid checksum, and still be undecodable or have an
@@ -72,7 +75,7 @@ impl Scrub {
 
                 // Earlier releases stored blocks without receipts, and did not mark them.
                 if height >= self.chain.oldest_block() && record.lacks_receipts() {
-                    let marks = inner.blocks.marks();
+                    let marks = inner.block_log.marks();
                     marks.note_without_receipts(&BlockRanges::of(height, height))?;
                 }
 
@@ -82,52 +85,52 @@ impl Scrub {
             }
             // The block was pruned or never fetched. If it was reported, it needs no repair now.
             Ok(None) if height < self.chain.oldest_block() => Ok(0),
-            Ok(None) => return Ok(Scrubbed::End),
+            Ok(None) => return Ok(BlockScrubOutcome::End),
             Err(error) => Err(error),
         };
 
-        match inner.note_damage(record_bytes) {
+        match inner.note_if_damaged(record_bytes) {
             Ok(bytes) => {
                 if was_reported_damaged {
                     inner
-                        .damaged
+                        .damaged_heights
                         .send_if_modified(|damaged_heights| damaged_heights.remove(&height));
                 }
-                self.next = height.next();
-                Ok(Scrubbed::Whole(bytes))
+                self.next_height = height.next();
+                Ok(BlockScrubOutcome::Intact(bytes))
             }
-            Err(StorageError::Damaged { .. }) => Ok(Scrubbed::Damaged(height)),
+            Err(StorageError::Damaged { .. }) => Ok(BlockScrubOutcome::Damaged(height)),
             Err(error) => Err(error),
         }
     }
 
     /// Moves past a damaged block, which the next step would otherwise read again.
     pub fn skip(&mut self) {
-        self.next = self.next.next();
+        self.next_height = self.next_height.next();
     }
 
     /// Decodes a whole log record, and verifies its certificate if backfill has not done so.
     fn decode_and_verify(&self, record: &BlockRecord) -> Result<(), StorageError> {
-        let Some(proof) = decode(self.chain.spec(), record)?.proof else {
+        let Some(proof) = decode_stored_block(self.chain.spec(), record)?.proof else {
             return Ok(());
         };
-        ProofCheck::new(&self.chain).check(record.block(), &proof)
+        StoredProofVerifier::new(&self.chain).verify(record.block(), &proof)
     }
 
     /// Copies the recovery or forced records that a block carries, or was adopted by, to the store
     /// of epoch records, if that store has lost them.
     fn restore_epoch_records(&self, record: &BlockRecord) -> Result<(), StorageError> {
-        let inner = &self.chain.inner;
-        let as_damage = |why: RecordFault| damaged(record, why);
+        let inner = &self.chain.shared;
+        let as_damage = |why: RecordFault| damage_error(record, why);
         let header = read_header(record.block()).map_err(|why| as_damage(why.into()))?;
 
         let proof = record.proof().map_err(as_damage)?;
         if let Some(adopting_record) = proof.record() {
-            inner.records.lock().put_if_absent(adopting_record)?;
+            inner.record_store.lock().put_if_absent(adopting_record)?;
         }
 
         // A block carries a record as a request, so most blocks need not be decoded.
-        if header.requests_hash == Some(self.no_requests) {
+        if header.requests_hash == Some(self.empty_requests_hash) {
             return Ok(());
         }
         let block = Block::decode(record.block(), self.chain.spec().chain.id, &|_| None)
@@ -135,7 +138,7 @@ impl Scrub {
         if let Some(signed) = block.record()
             && signed.record.kind.takes_effect_between_blocks()
         {
-            inner.records.lock().put_if_absent(&signed)?;
+            inner.record_store.lock().put_if_absent(&signed)?;
         }
         Ok(())
     }

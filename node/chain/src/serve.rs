@@ -134,23 +134,23 @@ impl From<ServedBlock> for RawBlock {
 
 /// The checkpoints that are being served, newest last.
 #[derive(Debug, Default)]
-pub(super) struct Served(Vec<ServedView>);
+pub(super) struct ServedCheckpoints(Vec<ServedView>);
 
 /// The view of one checkpoint, and the times that decide when it expires.
 #[derive(Debug)]
 struct ServedView {
     base: Arc<Base>,
     /// The time from which [`SERVED_CHECKPOINT_TTL`] is counted.
-    since: Instant,
+    ttl_started_at: Instant,
     /// When any node last asked for this checkpoint.
-    used: Instant,
+    last_request_at: Instant,
     /// When an approved node last asked for this checkpoint.
-    approved: Option<Instant>,
+    last_approved_request_at: Option<Instant>,
 }
 
 /// The priority of a node that requests state sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Requester {
+pub enum StateSyncRequester {
     /// A node that has a seat or may get one. Healing may be waiting for this node, so it displaces
     /// other joiners, and has no time limit as long as it keeps downloading.
     Approved,
@@ -160,26 +160,26 @@ pub enum Requester {
 
 impl ServedView {
     /// Records a request for this checkpoint, and returns the view to answer it from.
-    fn serve(&mut self, requester: Requester, now: Instant) -> Arc<Base> {
-        self.used = now;
-        if requester == Requester::Approved {
-            self.approved = Some(now);
+    fn serve(&mut self, requester: StateSyncRequester, now: Instant) -> Arc<Base> {
+        self.last_request_at = now;
+        if requester == StateSyncRequester::Approved {
+            self.last_approved_request_at = Some(now);
         }
         Arc::clone(&self.base)
     }
 
     fn is_used_by_approved_node(&self, now: Instant) -> bool {
-        self.approved
+        self.last_approved_request_at
             .is_some_and(|requested_at| now - requested_at < IDLE_TIMEOUT)
     }
 }
 
-impl Served {
+impl ServedCheckpoints {
     /// Returns the view of the checkpoint at `height`, if it is still served.
     pub(super) fn at(
         &mut self,
         height: Height,
-        requester: Requester,
+        requester: StateSyncRequester,
         now: Instant,
     ) -> Option<Arc<Base>> {
         Some(self.find_view(height)?.serve(requester, now))
@@ -190,12 +190,12 @@ impl Served {
     pub(super) fn advance(
         &mut self,
         height: Height,
-        requester: Requester,
+        requester: StateSyncRequester,
         now: Instant,
     ) -> Option<Arc<Base>> {
         let view = self.find_view(height)?;
-        if requester == Requester::Approved {
-            view.since = now;
+        if requester == StateSyncRequester::Approved {
+            view.ttl_started_at = now;
         }
         Some(view.serve(requester, now))
     }
@@ -211,7 +211,7 @@ impl Served {
     pub(super) fn begin(
         &mut self,
         newest: &Arc<Base>,
-        requester: Requester,
+        requester: StateSyncRequester,
         now: Instant,
     ) -> Option<Arc<Base>> {
         self.expire(now);
@@ -220,13 +220,13 @@ impl Served {
         // checkpoint anyway, so serving it has cost nothing so far.
         let height = Height(newest.height());
         if let Some(view) = self.find_view(height) {
-            view.since = now;
+            view.ttl_started_at = now;
             return Some(view.serve(requester, now));
         }
 
         // An approved node may evict the oldest view that no other approved node is using.
         if self.0.len() >= MAX_SERVED_CHECKPOINTS {
-            if requester != Requester::Approved {
+            if requester != StateSyncRequester::Approved {
                 return None;
             }
             let evicted_index = self
@@ -238,16 +238,16 @@ impl Served {
 
         self.0.push(ServedView {
             base: Arc::clone(newest),
-            since: now,
-            used: now,
-            approved: None,
+            ttl_started_at: now,
+            last_request_at: now,
+            last_approved_request_at: None,
         });
         self.at(height, requester, now)
     }
 
     /// Returns the lowest height whose state is served. The blocks above it must not be pruned,
     /// because its joiners will need them.
-    pub(super) fn lowest(&mut self, now: Instant) -> Option<Height> {
+    pub(super) fn lowest_height(&mut self, now: Instant) -> Option<Height> {
         self.expire(now);
         self.0.iter().map(|view| Height(view.base.height())).min()
     }
@@ -256,7 +256,8 @@ impl Served {
     /// checkpoint is enough, because a view costs nothing while the store is not written.
     pub(super) fn expire(&mut self, now: Instant) {
         self.0.retain(|view| {
-            now - view.used < IDLE_TIMEOUT && now - view.since < SERVED_CHECKPOINT_TTL
+            now - view.last_request_at < IDLE_TIMEOUT
+                && now - view.ttl_started_at < SERVED_CHECKPOINT_TTL
         });
     }
 }
@@ -269,7 +270,7 @@ impl Served {
 pub fn serve_snapshot(
     chain: &Chain,
     request: &SnapshotRequest,
-    requester: Requester,
+    requester: StateSyncRequester,
 ) -> Result<Option<SnapshotAnswer>, StorageError> {
     let now = Instant::now();
     match request {
@@ -277,13 +278,20 @@ pub fn serve_snapshot(
             let Some(base) = select_checkpoint(chain, *resumed_height, requester, now)? else {
                 return Ok(None);
             };
-            let target_block = chain.inner.served_block(Height(base.height()))?;
+            let target_block = chain
+                .shared
+                .raw_block_for_state_sync(Height(base.height()))?;
             start_checkpoint_if_epoch_has_ended(chain, target_block.as_ref())?;
             Ok(target_block.map(|block| SnapshotAnswer::Head(block.into())))
         }
-        SnapshotRequest::Failures(_) => serve_from(chain, &chain.inner.layers.base(), request),
+        SnapshotRequest::Failures(_) => serve_from(chain, &chain.shared.layers.base(), request),
         SnapshotRequest::Epochs { head, .. } | SnapshotRequest::Part { head, .. } => {
-            let Some(base) = chain.inner.served.lock().advance(*head, requester, now) else {
+            let Some(base) = chain
+                .shared
+                .served_checkpoints
+                .lock()
+                .advance(*head, requester, now)
+            else {
                 return Ok(None);
             };
             serve_from(chain, &base, request)
@@ -296,17 +304,17 @@ pub fn serve_snapshot(
 fn select_checkpoint(
     chain: &Chain,
     resumed_height: Option<Height>,
-    requester: Requester,
+    requester: StateSyncRequester,
     now: Instant,
 ) -> Result<Option<Arc<Base>>, StorageError> {
-    let served = &chain.inner.served;
+    let served = &chain.shared.served_checkpoints;
     let resumed_view = resumed_height.and_then(|height| served.lock().at(height, requester, now));
     if resumed_view.is_some() {
         return Ok(resumed_view);
     }
 
     await_recent_checkpoint(chain)?;
-    let newest = chain.inner.layers.base();
+    let newest = chain.shared.layers.base();
     if newest.height() == chain.origin().height().0 {
         // There is no checkpoint above the genesis yet. Request one now, so that the joiner's next
         // attempt need not wait for the first periodic checkpoint.
@@ -325,16 +333,18 @@ fn start_checkpoint_if_epoch_has_ended(
     chain: &Chain,
     target_block: Option<&RawBlock>,
 ) -> Result<(), StorageError> {
-    let head_block = chain.inner.served_block(chain.head().height())?;
-    let target_epoch = target_block.map(|block| block.epoch(chain.spec()));
-    let head_epoch = head_block.map(|block| block.epoch(chain.spec()));
+    let head_block = chain
+        .shared
+        .raw_block_for_state_sync(chain.head().height())?;
+    let target_epoch = target_block.map(|block| block.vouching_epoch(chain.spec()));
+    let head_epoch = head_block.map(|block| block.vouching_epoch(chain.spec()));
 
     if target_epoch < head_epoch {
-        chain.inner.check()?;
-        chain.inner.checkpointer.lock().want();
+        chain.shared.ensure_not_failed()?;
+        chain.shared.checkpointer.lock().make_due();
         chain
-            .inner
-            .keep_failure(chain.checkpoints().start_if_due())?;
+            .shared
+            .remember_if_fatal(chain.checkpoints().start_if_due())?;
     }
     Ok(())
 }
@@ -342,7 +352,7 @@ fn start_checkpoint_if_epoch_has_ended(
 /// Waits a limited time for a newer checkpoint, if the blocks above the last one would take a
 /// joiner long to execute.
 fn await_recent_checkpoint(chain: &Chain) -> Result<(), StorageError> {
-    let is_stale = || chain.inner.layers.gas_above_base() > MAX_REPLAYED_GAS;
+    let is_stale = || chain.shared.layers.gas_above_base() > MAX_REPLAYED_GAS;
     if !is_stale() {
         return Ok(());
     }
@@ -350,12 +360,12 @@ fn await_recent_checkpoint(chain: &Chain) -> Result<(), StorageError> {
     // Joiners can cause only one checkpoint per interval, so the height may be below the head.
     let head = chain.head().height();
     let started_at = Instant::now();
-    let interval = chain.inner.options.checkpoint_interval;
+    let interval = chain.shared.options.checkpoint_interval;
     let checkpoint_height = chain
-        .inner
+        .shared
         .checkpointer
         .lock()
-        .for_joiner(head, started_at, interval);
+        .height_for_joiner(head, started_at, interval);
 
     while is_stale() {
         let is_written = chain.checkpoints().request(checkpoint_height)?;
@@ -376,7 +386,9 @@ pub(super) fn serve_from(
 ) -> Result<Option<SnapshotAnswer>, StorageError> {
     match request {
         SnapshotRequest::Head(_) => {
-            let target_block = chain.inner.served_block(Height(base.height()))?;
+            let target_block = chain
+                .shared
+                .raw_block_for_state_sync(Height(base.height()))?;
             Ok(target_block.map(|block| SnapshotAnswer::Head(block.into())))
         }
 
@@ -384,7 +396,7 @@ pub(super) fn serve_from(
             let mut blocks: Vec<ServedBlock> = Vec::new();
             let mut total_bytes = 0;
             for height in base.epoch_blocks(after.0, MAX_EPOCHS_ANSWER_BLOCKS)? {
-                let Some(raw) = chain.inner.raw_block(Height(height))? else {
+                let Some(raw) = chain.shared.raw_block(Height(height))? else {
                     return Ok(None);
                 };
                 total_bytes += raw.size();
@@ -400,7 +412,7 @@ pub(super) fn serve_from(
             let mut failures = Vec::new();
             let mut total_bytes = 0;
             for height in heights.iter().take(MAX_FAILURE_BLOCKS) {
-                let encoded = chain.inner.blocks.failures(*height)?;
+                let encoded = chain.shared.block_log.failures(*height)?;
                 total_bytes += encoded.as_ref().map_or(0, Vec::len);
                 failures.push(encoded);
                 if total_bytes > FAILURES_ANSWER_BYTES {

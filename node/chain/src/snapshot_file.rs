@@ -37,13 +37,16 @@ use axolotl_ledger::{
 };
 
 use self::{
-    check::{EpochCheck, Proven},
-    format::{Counts, Failures, OldBlock, RecordReader, VERSION, with_failures},
-    recorder::Recorder,
+    check::{EpochCheck, ProvenEpochs},
+    format::{
+        FailuresByHeight, RecordReader, SnapshotFileBlock, SnapshotTotals, VERSION, with_failures,
+    },
+    recorder::SnapshotRecorder,
 };
 use super::{
-    Backfill, Chain, CopyFault, EpochWalk, History, RawBlock, RepairFault, Replacement,
-    SnapshotAnswer, SnapshotRequest, StateCopy, StorageError, ancestry::Certificates,
+    Backfill, Chain, EpochWalk, HistoryVerifier, RawBlock, RepairFault, SnapshotAnswer,
+    SnapshotRequest, StateSyncDownload, StateSyncFault, StorageError, UnverifiedBlock,
+    ancestry::CertificateVerification,
 };
 
 /// Why a file cannot be made, verified or imported.
@@ -51,7 +54,7 @@ use super::{
 pub enum SnapshotFileError {
     /// The file is not a snapshot.
     #[error("it is not a snapshot of a chain; use a file created by `axolotl snapshot export`")]
-    NoSnapshot,
+    NotASnapshot,
     /// The file has a format version that this program cannot read.
     #[error(
         "it has format version {0}, and this program reads versions up to {VERSION}; use the release that created it, or a newer one"
@@ -75,7 +78,7 @@ pub enum SnapshotFileError {
     Damaged(u64),
     /// The contents are not proven by the validators.
     #[error("it does not match what the validators finalised: {0}; use another file")]
-    Unproven(CopyFault),
+    Unproven(StateSyncFault),
     /// The chain has no checkpoint above the genesis.
     #[error("the chain has no block yet; export it after the first block")]
     NoBlocks,
@@ -93,7 +96,7 @@ pub enum SnapshotFileError {
     #[error(
         "the state of this node is damaged: {0}; start the node so that it rebuilds its state, and export again"
     )]
-    DamagedState(CopyFault),
+    DamagedState(StateSyncFault),
     /// The chain on disk failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
@@ -105,10 +108,10 @@ pub enum SnapshotFileError {
     Write(io::Error),
 }
 
-impl From<CopyFault> for SnapshotFileError {
-    fn from(fault: CopyFault) -> Self {
+impl From<StateSyncFault> for SnapshotFileError {
+    fn from(fault: StateSyncFault) -> Self {
         match fault {
-            CopyFault::Storage(error) => error.into(),
+            StateSyncFault::Storage(error) => error.into(),
             fault => Self::Unproven(fault),
         }
     }
@@ -152,24 +155,28 @@ pub struct ExportProgress {
 }
 
 /// The first stage of a sink, which follows the epochs up to the target block.
-trait Walk {
+trait EpochBlockSink {
     /// The next stage.
-    type State: TakeState;
+    type State: StatePartSink;
 
     /// Returns the height of the last block that was followed.
     fn height(&self) -> Height;
 
     /// Verifies the next block that begins an epoch.
-    fn follow(&mut self, block: &RawBlock) -> Result<(), CopyFault>;
+    fn follow(&mut self, block: &RawBlock) -> Result<(), StateSyncFault>;
 
     /// Verifies the target block and its receipts, and proceeds to its state.
-    fn copy(self, target: &RawBlock, receipts: Option<&Bytes>) -> Result<Self::State, CopyFault>;
+    fn copy(
+        self,
+        target: &RawBlock,
+        receipts: Option<&Bytes>,
+    ) -> Result<Self::State, StateSyncFault>;
 }
 
 /// The second stage of a sink, which receives the parts of the state.
-trait TakeState {
+trait StatePartSink {
     /// The next stage.
-    type Older: TakeOlder;
+    type Older: OlderBlockSink;
 
     /// Receives the failures of the target block. They cannot be verified, so a sink that stores
     /// nothing ignores them.
@@ -179,37 +186,41 @@ trait TakeState {
     fn next_request(&mut self) -> Option<PartRequest>;
 
     /// Verifies and accepts the answer to a request.
-    fn take(&mut self, request: &PartRequest, part: Part) -> Result<(), CopyFault>;
+    fn take(&mut self, request: &PartRequest, part: Part) -> Result<(), StateSyncFault>;
 
     fn progress(&self) -> Progress;
 
     /// Proceeds to the older blocks, once the state is complete.
-    fn finish(self) -> Result<Self::Older, CopyFault>;
+    fn finish(self) -> Result<Self::Older, StateSyncFault>;
 }
 
 /// The last stage of a sink, which receives the blocks below the target block, newest batch first.
-trait TakeOlder {
+trait OlderBlockSink {
     /// Adds a batch of blocks, which ascend and end directly below the previous batch.
-    fn add(&mut self, blocks: &[Replacement]) -> Result<(), StorageError>;
+    fn add(&mut self, blocks: &[UnverifiedBlock]) -> Result<(), StorageError>;
 }
 
-impl Walk for EpochWalk {
-    type State = StateCopy;
+impl EpochBlockSink for EpochWalk {
+    type State = StateSyncDownload;
 
     fn height(&self) -> Height {
         Self::height(self)
     }
 
-    fn follow(&mut self, block: &RawBlock) -> Result<(), CopyFault> {
+    fn follow(&mut self, block: &RawBlock) -> Result<(), StateSyncFault> {
         Self::follow(self, block)
     }
 
-    fn copy(self, target: &RawBlock, receipts: Option<&Bytes>) -> Result<StateCopy, CopyFault> {
-        Self::copy(self, target, receipts)
+    fn copy(
+        self,
+        target: &RawBlock,
+        receipts: Option<&Bytes>,
+    ) -> Result<StateSyncDownload, StateSyncFault> {
+        Self::start_download(self, target, receipts)
     }
 }
 
-impl TakeState for StateCopy {
+impl StatePartSink for StateSyncDownload {
     type Older = Backfill;
 
     fn add_failures(&mut self, encoded: &[u8]) {
@@ -220,7 +231,7 @@ impl TakeState for StateCopy {
         Self::next_request(self)
     }
 
-    fn take(&mut self, request: &PartRequest, part: Part) -> Result<(), CopyFault> {
+    fn take(&mut self, request: &PartRequest, part: Part) -> Result<(), StateSyncFault> {
         Self::take(self, request, part)
     }
 
@@ -228,22 +239,25 @@ impl TakeState for StateCopy {
         Self::progress(self)
     }
 
-    fn finish(self) -> Result<Backfill, CopyFault> {
+    fn finish(self) -> Result<Backfill, StateSyncFault> {
         let chain = self.chain().clone();
         chain.state_sync().adopt(self)?;
-        Ok(Backfill::with(chain, Certificates::Verified)?)
+        Ok(Backfill::with_certificate_verification(
+            chain,
+            CertificateVerification::All,
+        )?)
     }
 }
 
-impl TakeOlder for Backfill {
-    fn add(&mut self, blocks: &[Replacement]) -> Result<(), StorageError> {
+impl OlderBlockSink for Backfill {
+    fn add(&mut self, blocks: &[UnverifiedBlock]) -> Result<(), StorageError> {
         Self::add(self, blocks)
     }
 }
 
 /// Supplies the contents of a snapshot, from a file or from a chain. The methods must be called in
 /// the order of the file's records.
-trait Source {
+trait SnapshotFileSource {
     /// Returns the answer to a request of the state sync protocol.
     fn ask(&mut self, request: SnapshotRequest) -> Result<SnapshotAnswer, SnapshotFileError>;
 
@@ -251,20 +265,20 @@ trait Source {
     fn receipts(&mut self, target_height: Height) -> Result<Option<Vec<u8>>, SnapshotFileError>;
 
     /// Returns the next batch of older blocks in ascending order. It is empty after the last batch.
-    fn older(&mut self) -> Result<Vec<OldBlock>, SnapshotFileError>;
+    fn older(&mut self) -> Result<Vec<SnapshotFileBlock>, SnapshotFileError>;
 
     /// Returns the failures of the blocks whose receipts were returned last.
-    fn failures(&mut self) -> Result<Failures, SnapshotFileError>;
+    fn failures(&mut self) -> Result<FailuresByHeight, SnapshotFileError>;
 
     /// Ends the snapshot. `counts` says how much the sink has received.
-    fn end(&mut self, counts: Counts) -> Result<(), SnapshotFileError>;
+    fn end(&mut self, counts: SnapshotTotals) -> Result<(), SnapshotFileError>;
 }
 
 /// Runs a state sync and a backfill from `source` into the sink that starts with `walk`. Requests
 /// are made one at a time, so that their order is the same for the writer and reader of a file.
 fn transfer(
-    source: &mut impl Source,
-    mut walk: impl Walk,
+    source: &mut impl SnapshotFileSource,
+    mut walk: impl EpochBlockSink,
     report: &mut dyn FnMut(ExportProgress),
 ) -> Result<SnapshotContents, SnapshotFileError> {
     let target = match source.ask(SnapshotRequest::Head(None))? {
@@ -299,7 +313,7 @@ fn transfer(
         });
     }
     let complete_state = state_sink.progress();
-    let mut counts = Counts {
+    let mut counts = SnapshotTotals {
         accounts: complete_state.accounts,
         slots: complete_state.slots,
         epochs: epoch_block_count,
@@ -331,7 +345,7 @@ fn transfer(
     source.end(counts)?;
 
     let header =
-        read_header(&target.block).map_err(|why| CopyFault::from(RepairFault::from(why)))?;
+        read_header(&target.block).map_err(|why| StateSyncFault::from(RepairFault::from(why)))?;
     Ok(SnapshotContents {
         height,
         block: header.hash_slow(),
@@ -345,8 +359,8 @@ fn transfer(
 
 /// Passes all blocks that begin epochs from `source` to `walk`, and returns their number.
 fn transfer_epoch_blocks(
-    source: &mut impl Source,
-    walk: &mut impl Walk,
+    source: &mut impl SnapshotFileSource,
+    walk: &mut impl EpochBlockSink,
     target_height: Height,
 ) -> Result<u64, SnapshotFileError> {
     let mut block_count = 0;
@@ -407,9 +421,9 @@ pub fn verify_epochs(
 pub fn verify_history(
     spec: &Arc<ChainSpec>,
     file: &mut dyn Read,
-) -> Result<(SnapshotContents, History), SnapshotFileError> {
+) -> Result<(SnapshotContents, HistoryVerifier), SnapshotFileError> {
     let (contents, proven) = verify_file(spec, file)?;
-    Ok((contents, History(proven.follower)))
+    Ok((contents, HistoryVerifier(proven.follower)))
 }
 
 /// Verifies a file like [`verify_history`], but does not read its older blocks.
@@ -419,19 +433,19 @@ pub fn verify_history(
 pub fn verify_state(
     spec: &Arc<ChainSpec>,
     file: &mut dyn Read,
-) -> Result<History, SnapshotFileError> {
+) -> Result<HistoryVerifier, SnapshotFileError> {
     let source = RecordReader::new(file, spec.genesis_hash_block())?;
-    let mut proven = Proven::new(spec);
+    let mut proven = ProvenEpochs::new(spec);
     let check = EpochCheck::new(spec.clone(), &mut proven);
 
     transfer(&mut StateOnly(source), check, &mut |_| {})?;
-    Ok(History(proven.follower))
+    Ok(HistoryVerifier(proven.follower))
 }
 
 /// Returns how many older blocks a file has according to its last record, or `None` if that record
 /// is missing or damaged.
 pub fn older_blocks_in(file: impl Read + Seek) -> Option<u64> {
-    Some(format::read_end(file)?.older_blocks)
+    Some(format::read_totals(file)?.older_blocks)
 }
 
 /// Passes the blocks of a file to `on_batch` until that returns `false`: first the block whose
@@ -442,7 +456,7 @@ pub fn older_blocks_in(file: impl Read + Seek) -> Option<u64> {
 pub fn read_snapshot_blocks(
     spec: &ChainSpec,
     file: &mut dyn Read,
-    on_batch: &mut dyn FnMut(Vec<Replacement>) -> bool,
+    on_batch: &mut dyn FnMut(Vec<UnverifiedBlock>) -> bool,
 ) -> Result<(), SnapshotFileError> {
     let mut source = RecordReader::new(file, spec.genesis_hash_block())?;
     let (target_block, target_failures) = source.read_target_block()?;
@@ -459,7 +473,7 @@ pub fn read_snapshot_blocks(
 /// Wraps a source so that it ends after the state, and its older blocks stay unread.
 struct StateOnly<S>(S);
 
-impl<S: Source> Source for StateOnly<S> {
+impl<S: SnapshotFileSource> SnapshotFileSource for StateOnly<S> {
     fn ask(&mut self, request: SnapshotRequest) -> Result<SnapshotAnswer, SnapshotFileError> {
         self.0.ask(request)
     }
@@ -468,15 +482,15 @@ impl<S: Source> Source for StateOnly<S> {
         self.0.receipts(target_height)
     }
 
-    fn older(&mut self) -> Result<Vec<OldBlock>, SnapshotFileError> {
+    fn older(&mut self) -> Result<Vec<SnapshotFileBlock>, SnapshotFileError> {
         Ok(Vec::new())
     }
 
-    fn failures(&mut self) -> Result<Failures, SnapshotFileError> {
+    fn failures(&mut self) -> Result<FailuresByHeight, SnapshotFileError> {
         self.0.failures()
     }
 
-    fn end(&mut self, _: Counts) -> Result<(), SnapshotFileError> {
+    fn end(&mut self, _: SnapshotTotals) -> Result<(), SnapshotFileError> {
         Ok(())
     }
 }
@@ -485,9 +499,9 @@ impl<S: Source> Source for StateOnly<S> {
 fn verify_file(
     spec: &Arc<ChainSpec>,
     file: &mut dyn Read,
-) -> Result<(SnapshotContents, Proven), SnapshotFileError> {
+) -> Result<(SnapshotContents, ProvenEpochs), SnapshotFileError> {
     let mut source = RecordReader::new(file, spec.genesis_hash_block())?;
-    let mut proven = Proven::new(spec);
+    let mut proven = ProvenEpochs::new(spec);
     let check = EpochCheck::new(spec.clone(), &mut proven);
 
     let contents = transfer(&mut source, check, &mut |_| {})?;
@@ -513,7 +527,7 @@ impl SnapshotFiles<'_> {
         with_blocks: bool,
         report: &mut dyn FnMut(ExportProgress),
     ) -> Result<SnapshotContents, SnapshotFileError> {
-        let mut proven = Proven::new(self.chain.spec());
+        let mut proven = ProvenEpochs::new(self.chain.spec());
         let check = EpochCheck::new(self.chain.spec().clone(), &mut proven);
         self.write_snapshot(file, with_blocks, check, report)
     }
@@ -528,8 +542,8 @@ impl SnapshotFiles<'_> {
         stream: &mut dyn Write,
         with_blocks: bool,
     ) -> Result<SnapshotContents, SnapshotFileError> {
-        let mut proven = Proven::new(self.chain.spec());
-        let check = EpochCheck::new(self.chain.spec().clone(), &mut proven).skipping_older();
+        let mut proven = ProvenEpochs::new(self.chain.spec());
+        let check = EpochCheck::new(self.chain.spec().clone(), &mut proven).skipping_older_blocks();
         self.write_snapshot(stream, with_blocks, check, &mut |_| {})
     }
 
@@ -540,7 +554,7 @@ impl SnapshotFiles<'_> {
         check: EpochCheck<'_>,
         report: &mut dyn FnMut(ExportProgress),
     ) -> Result<SnapshotContents, SnapshotFileError> {
-        let mut recorder = Recorder::new(self.chain, file, with_blocks)?;
+        let mut recorder = SnapshotRecorder::new(self.chain, file, with_blocks)?;
         transfer(&mut recorder, check, report).map_err(|error| match error {
             // The answers come from this node, so a failed check means that its data is damaged.
             SnapshotFileError::Unproven(fault) => SnapshotFileError::DamagedState(fault),

@@ -11,7 +11,7 @@ use axolotl_storage::block_log::BlockLog;
 use borsh::{BorshDeserialize, BorshSerialize};
 
 use super::{
-    MAX_FAILURE_BLOCKS, Replacement, ServedBlock, SnapshotAnswer, SnapshotRequest, StorageError,
+    MAX_FAILURE_BLOCKS, ServedBlock, SnapshotAnswer, SnapshotRequest, StorageError, UnverifiedBlock,
 };
 
 /// Limit on the blocks in an answer.
@@ -43,7 +43,7 @@ pub trait StoredHistory: Send {
     /// Reads a block. Returns `None` if it is missing or damaged.
     ///
     /// Backfill reads runs of ascending heights, and each run lies below the previous one.
-    fn read(&mut self, height: Height) -> Option<Replacement>;
+    fn read(&mut self, height: Height) -> Option<UnverifiedBlock>;
 
     /// Returns the encoded answer to an encoded [`StoredRequest`], or `None` if this release cannot
     /// decode the request. An answer may cover only the first of the requested blocks.
@@ -105,14 +105,14 @@ fn take_fitting<T>(items: impl Iterator<Item = T>, item_bytes: impl Fn(&T) -> us
 /// The block log in the data directory of a stopped node. No file is changed or locked, and neither
 /// the node's key nor its state is read.
 #[derive(Debug)]
-pub struct KeptBlocks {
+pub struct StoppedNodeBlocks {
     log: BlockLog,
     /// The blocks in the log, without those that turned out to be damaged or to lack their
     /// receipts.
-    usable: BlockRanges,
+    usable_blocks: BlockRanges,
 }
 
-impl KeptBlocks {
+impl StoppedNodeBlocks {
     /// Opens the blocks in a data directory of the chain with this origin.
     ///
     /// # Errors
@@ -120,19 +120,19 @@ impl KeptBlocks {
     pub fn open(data_dir: &Path, origin: Origin) -> Result<Self, StorageError> {
         let (log, logged) = BlockLog::inspect(&data_dir.join("blocks"), origin)?;
         Ok(Self {
-            usable: logged.without(&log.marks().without_receipts()),
+            usable_blocks: logged.without(&log.marks().without_receipts()),
             log,
         })
     }
 }
 
-impl StoredHistory for KeptBlocks {
+impl StoredHistory for StoppedNodeBlocks {
     fn holds(&self) -> BlockRanges {
-        self.usable.clone()
+        self.usable_blocks.clone()
     }
 
-    fn read(&mut self, height: Height) -> Option<Replacement> {
-        let block = Replacement::from_log(&self.log, height).unwrap_or_else(|error| {
+    fn read(&mut self, height: Height) -> Option<UnverifiedBlock> {
+        let block = UnverifiedBlock::from_log(&self.log, height).unwrap_or_else(|error| {
             tracing::warn!(%height, %error, "cannot read a stored block");
             None
         });
@@ -140,7 +140,7 @@ impl StoredHistory for KeptBlocks {
         // Stop offering an incomplete block, so that nodes look for it at another source.
         let is_complete = block.as_ref().is_some_and(|block| block.receipts.is_some());
         if !is_complete {
-            self.usable = self.usable.without(&BlockRanges::of(height, height));
+            self.usable_blocks = self.usable_blocks.without(&BlockRanges::of(height, height));
         }
         block
     }

@@ -11,7 +11,7 @@ use axolotl_common::{
 };
 use axolotl_ledger::{read_header, read_planned};
 
-use crate::{Chain, StorageError, epochs::set_of};
+use crate::{Chain, StorageError, epochs::validator_set_of};
 
 /// A final epoch record, and where on the chain it took effect.
 #[derive(Clone, Debug)]
@@ -57,7 +57,7 @@ impl EpochHistory<'_> {
 
         // Epoch numbers grow with the height, so a binary search finds the lowest epoch block that
         // has a later record.
-        let epoch_blocks = self.chain.inner.layers.epoch_blocks()?;
+        let epoch_blocks = self.chain.shared.layers.epoch_blocks()?;
         let published_count = epoch_blocks.partition_point(|height| *height <= head.height().0);
         let mut candidates = &epoch_blocks[..published_count];
         let mut successor = None;
@@ -82,10 +82,10 @@ impl EpochHistory<'_> {
         if successor.is_none() {
             let above_head = self
                 .chain
-                .inner
-                .records
+                .shared
+                .record_store
                 .lock()
-                .at(head.height(), MAX_RECORDS_AHEAD_BYTES)?;
+                .at_base(head.height(), MAX_RECORDS_AHEAD_BYTES)?;
             let records = above_head.into_iter().map(Arc::unwrap_or_clone).collect();
             successor =
                 first_record_after(epoch, records, &mut predecessor).map(|signed| RecordInBlock {
@@ -127,13 +127,17 @@ impl EpochHistory<'_> {
     /// [`StorageError::Damaged`] when the block that began their epoch must be repaired first.
     pub fn validators_at(&self, height: Height) -> Result<ValidatorSet, StorageError> {
         let spec = self.chain.spec();
-        let shared = &self.chain.inner;
+        let shared = &self.chain.shared;
 
         // If records took effect directly below this height, the last of them governs it.
         let parent_height = Height(height.0.saturating_sub(1));
-        let record_below = shared.records.lock().at(parent_height, usize::MAX)?.pop();
+        let record_below = shared
+            .record_store
+            .lock()
+            .at_base(parent_height, usize::MAX)?
+            .pop();
         if let Some(signed) = record_below {
-            return Ok(set_of(spec, &signed.record));
+            return Ok(validator_set_of(spec, &signed.record));
         }
 
         // Otherwise the last epoch block below decides. A record that adopted that block succeeds
@@ -151,12 +155,12 @@ impl EpochHistory<'_> {
             Some(signed) => signed.record,
             None => spec.genesis.first_epoch_record(),
         };
-        Ok(set_of(spec, &record))
+        Ok(validator_set_of(spec, &record))
     }
 
     /// Returns the heights of the epoch blocks below `end`, in ascending order.
     pub(crate) fn epoch_blocks_below(&self, end: Height) -> Result<Vec<Height>, StorageError> {
-        let heights = self.chain.inner.layers.epoch_blocks()?;
+        let heights = self.chain.shared.layers.epoch_blocks()?;
         Ok(heights
             .into_iter()
             .map(Height)

@@ -111,11 +111,11 @@ fn a_reopened_chain_has_the_same_blocks_and_state() {
             .unwrap();
             assert_eq!(view(&chain), before, "{checkpoint_blocks} {closed}");
             let last = seen.last().unwrap();
-            assert_eq!(last.done, last.total);
+            assert_eq!(last.replayed_blocks, last.total_blocks);
             if closed {
-                assert_eq!(last.total, 0);
+                assert_eq!(last.total_blocks, 0);
             } else if checkpoint_blocks == NEVER {
-                assert_eq!(last.total, 30);
+                assert_eq!(last.total_blocks, 30);
             }
             grow(&chain, 35);
             assert_eq!(chain.head().header.number, 35);
@@ -329,7 +329,7 @@ fn a_genesis_file_gives_the_same_chain_as_a_genesis_state_in_memory() {
         panic!("{error}");
     };
     assert!(
-        matches!(**fault, FatalFault::OtherAccounts { .. }),
+        matches!(**fault, FatalFault::GenesisAccountsMismatch { .. }),
         "{error}"
     );
     fs::write(&path, spec.genesis.value().to_string()).unwrap();
@@ -409,7 +409,7 @@ fn after_a_failed_write_all_later_writes_return_the_same_fatal_error() {
     let dir = tempfile::tempdir().unwrap();
     let chain = open(dir.path(), options(NEVER));
     grow(&chain, 2);
-    chain.inner.blocks.break_writes().unwrap();
+    chain.shared.block_log.break_writes().unwrap();
     let attributes = BlockAttributes {
         timestamp: 2_000,
         builder: validator(),

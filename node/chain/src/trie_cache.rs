@@ -32,7 +32,7 @@ const MAX_BUCKET_NIBBLES: usize = 8;
 /// Approximate memory of a cache entry without its contents.
 const ENTRY_OVERHEAD_BYTES: usize = 200;
 /// Typical memory of a cache entry with its contents.
-const TYPICAL_BYTES: usize = 1 << 10;
+const TYPICAL_ENTRY_BYTES: usize = 1 << 10;
 
 /// All leaves under a prefix, in ascending order of their keys.
 type Bucket<V> = Arc<[(B256, V)]>;
@@ -120,7 +120,7 @@ impl fmt::Debug for CachedBase {
 impl CachedBase {
     /// Creates a view with an empty cache of at most `max_bytes`.
     pub(super) fn new(base: Base, max_bytes: usize) -> Self {
-        let estimated_entries = max_bytes / TYPICAL_BYTES;
+        let estimated_entries = max_bytes / TYPICAL_ENTRY_BYTES;
         let shared = SharedTrieCache {
             generation: RwLock::new(0),
             entries: Cache::with_weighter(estimated_entries, max_bytes as u64, MemoryWeighter),
@@ -143,7 +143,7 @@ impl CachedBase {
 
     /// Updates the cache to the next checkpoint, which differs from this one by `diff`, and returns
     /// a view of that checkpoint. Must be called at most once for each checkpoint.
-    pub(super) fn followed_by(&self, base: Base, diff: &StateDiff) -> Self {
+    pub(super) fn advance_to(&self, base: Base, diff: &StateDiff) -> Self {
         let shared = Arc::clone(&self.shared);
         let generation = self.generation + 1;
 

@@ -11,7 +11,7 @@ use axolotl_common::{
 use axolotl_ledger::{Block, ChainSpec, Receipt, StateDiff, read_planned};
 use axolotl_storage::{Access, block_log::BLOCK_LOG_OPTIONS, state_store::StateHistory};
 
-use super::epochs::set_of;
+use super::epochs::validator_set_of;
 
 /// The part of a memory budget that the overlay and the trie cache do not grow into. It is for the
 /// txpool, connections and responses, even under attack.
@@ -52,7 +52,7 @@ pub struct StorageOptions {
     /// A chain [without a state](super::Chain::lacks_state) waits for state sync, instead of
     /// replaying its log, if the log has at least this many blocks or lacks its first blocks. With
     /// `None` it replays the log.
-    pub awaits_state_from: Option<u64>,
+    pub min_blocks_for_state_sync: Option<u64>,
     /// Size of a segment of the block log. Old blocks are pruned in whole segments.
     pub segment_bytes: u64,
     /// Size of the cache of decoded blocks. The default holds a second of a busy chain.
@@ -75,7 +75,7 @@ impl Default for StorageOptions {
             max_overlay_bytes: MIN_OVERLAY_BYTES,
             state_history: StateHistory::Time(Duration::from_secs(30 * 60)),
             address_index: None,
-            awaits_state_from: None,
+            min_blocks_for_state_sync: None,
             segment_bytes: BLOCK_LOG_OPTIONS.segment_bytes,
             block_cache_bytes: MIN_BLOCK_CACHE_BYTES,
             store_cache_bytes: 8 << 20,
@@ -88,7 +88,7 @@ impl Default for StorageOptions {
 impl StorageOptions {
     /// Returns the options for a node that may use `budget_bytes` of memory. Only a large state
     /// uses all that they allow.
-    pub fn within(budget_bytes: u64) -> Self {
+    pub fn for_memory_budget(budget_bytes: u64) -> Self {
         let budget_above = |threshold: u64| {
             usize::try_from(budget_bytes.saturating_sub(threshold)).unwrap_or(usize::MAX)
         };
@@ -106,7 +106,7 @@ impl StorageOptions {
     }
 
     /// Returns the size limit of the overlay for a state with `leaves` accounts and slots.
-    pub(super) fn overlay_bytes(&self, leaves: u64) -> usize {
+    pub(super) fn overlay_limit_bytes(&self, leaves: u64) -> usize {
         let proportional_bytes =
             usize::try_from(leaves.saturating_mul(OVERLAY_BYTES_PER_LEAF)).unwrap_or(usize::MAX);
         proportional_bytes
@@ -133,11 +133,11 @@ impl From<StateDiff> for GenesisState {
 
 /// Progress of the replay when the chain is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Replay {
+pub struct ReplayProgress {
     /// Number of blocks that have been executed again so far.
-    pub done: u64,
+    pub replayed_blocks: u64,
     /// Number of blocks above the last checkpoint.
-    pub total: u64,
+    pub total_blocks: u64,
 }
 
 /// The last block of the chain, and the validators that govern the next one.
@@ -156,12 +156,12 @@ pub struct Head {
     /// a recovery or forced record on top of it.
     pub previous_validators: Option<Arc<ValidatorSet>>,
     /// The recovery or forced record that is in force and that the next block must carry.
-    pub due: Option<Arc<SignedRecord>>,
+    pub due_record: Option<Arc<SignedRecord>>,
     /// The validator that built the block. `None` for the genesis block.
     pub last_builder: Option<PublicKey>,
     /// Highest generation of the authorities that signed the records up to this block. All
     /// authorities of lower generations have been replaced.
-    pub generation: u64,
+    pub authority_generation: u64,
 }
 
 impl Head {
@@ -202,11 +202,11 @@ pub struct RawBlock {
 impl RawBlock {
     /// Returns the newest epoch that vouches for the block, assuming that its proof and records are
     /// valid. Nothing is verified here.
-    pub fn epoch(&self, spec: &ChainSpec) -> Epoch {
+    pub fn vouching_epoch(&self, spec: &ChainSpec) -> Epoch {
         // Ignore a record with too many members, which no validator would accept.
         match read_planned(&self.block) {
             Some(signed) if signed.record.members.len() <= MAX_MEMBERS => {
-                self.epoch_under(&set_of(spec, &signed.record))
+                self.vouching_epoch_given(&validator_set_of(spec, &signed.record))
             }
             _ => self.epoch_of_proof(),
         }
@@ -216,7 +216,7 @@ impl RawBlock {
     ///
     /// The epoch of `next_validators` counts if a quorum of them signed this block, even though
     /// they did so in the epoch before. An attacker with those keys could forge the next block too.
-    pub(crate) fn epoch_under(&self, next_validators: &ValidatorSet) -> Epoch {
+    pub(crate) fn vouching_epoch_given(&self, next_validators: &ValidatorSet) -> Epoch {
         let signers_in_next_epoch = self.proof.certificate().map_or(0, |certificate| {
             certificate
                 .signatures
@@ -281,7 +281,8 @@ mod tests {
 
     #[test]
     fn the_block_cache_grows_above_the_default_budget() {
-        let mib = |budget: u64| StorageOptions::within(budget << 20).block_cache_bytes >> 20;
+        let mib =
+            |budget: u64| StorageOptions::for_memory_budget(budget << 20).block_cache_bytes >> 20;
         assert_eq!(
             [64, 512, 1_024, 4_096, 65_536].map(mib),
             [4, 4, 20, 116, 256]
@@ -291,9 +292,9 @@ mod tests {
     #[test]
     fn the_overlay_grows_with_the_state_up_to_the_memory_budget() {
         let sizes = |budget_mib: u64, leaves| {
-            let options = StorageOptions::within(budget_mib << 20);
+            let options = StorageOptions::for_memory_budget(budget_mib << 20);
             (
-                options.overlay_bytes(leaves) >> 20,
+                options.overlay_limit_bytes(leaves) >> 20,
                 options.trie_cache_bytes >> 20,
             )
         };

@@ -44,9 +44,9 @@ const MAJORITY_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Amnesia {
     /// The votes that the log lacks, or may lack.
-    pub votes: Option<LostVotes>,
+    pub lost_votes: Option<LostVotes>,
     /// The highest epoch whose seal the log lacks.
-    pub seal: Option<Epoch>,
+    pub lost_seal: Option<Epoch>,
 }
 
 /// A node's own votes that its log lacks, or may lack.
@@ -55,7 +55,7 @@ pub struct LostVotes {
     /// The highest epoch and height that the loss is known to affect.
     pub up_to: (Epoch, Height),
     /// The strongest evidence of the loss.
-    pub sign: LossEvidence,
+    pub evidence: LossEvidence,
 }
 
 /// Evidence that a log has lost votes, ordered from weakest to strongest.
@@ -76,7 +76,7 @@ impl LostVotes {
     pub(crate) fn proved_by(signed: &SignedVote) -> Self {
         Self {
             up_to: (signed.vote.epoch, signed.vote.height),
-            sign: LossEvidence::Vote,
+            evidence: LossEvidence::Vote,
         }
     }
 
@@ -84,7 +84,7 @@ impl LostVotes {
     pub(crate) fn merge(self, other: Self) -> Self {
         Self {
             up_to: self.up_to.max(other.up_to),
-            sign: self.sign.max(other.sign),
+            evidence: self.evidence.max(other.evidence),
         }
     }
 }
@@ -172,7 +172,7 @@ pub(crate) struct AmnesiaCheck {
 impl AmnesiaCheck {
     /// Creates the check of a process that has just started.
     pub(crate) fn new(now: Now, log_end: LogEnd, known_loss: Option<LostVotes>) -> Self {
-        let phase = match known_loss.map(|loss| loss.sign) {
+        let phase = match known_loss.map(|loss| loss.evidence) {
             None => AmnesiaPhase::Asking,
             Some(LossEvidence::ShortLog) => AmnesiaPhase::AskingAll,
             Some(LossEvidence::Hole | LossEvidence::Vote) => AmnesiaPhase::AwaitingLaterBlock,

@@ -119,7 +119,7 @@ impl StartupDecision {
             .log_damage(next, first_undecided)
             .map(|evidence| LostVotes {
                 up_to: first_undecided,
-                sign: evidence,
+                evidence,
             });
         let losses_in_certificates = certificates
             .iter()
@@ -139,8 +139,8 @@ impl StartupDecision {
             highest_block_ever_held: disk.highest_block_ever_held.max(last_decided_height),
             log_end,
             amnesia: Amnesia {
-                votes: lost_votes,
-                seal: disk.stored_amnesia.seal,
+                lost_votes,
+                lost_seal: disk.stored_amnesia.lost_seal,
             },
         }
     }
@@ -205,7 +205,7 @@ impl DiskEvidence {
 
     /// Returns the loss of votes that an earlier run has stored, unless it is out of date.
     fn stored_loss(&self) -> Option<LostVotes> {
-        let loss = self.stored_amnesia.votes?;
+        let loss = self.stored_amnesia.lost_votes?;
 
         // An earlier release votes without clearing the stored loss. If the log has a vote above
         // the loss, such a release has run since, and the loss no longer applies.

@@ -8,7 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Messages up to this size are exempt from the budget, so that large messages never displace
 /// votes. If the engine's inbox is full of exempt messages, they take 8 MiB.
-const FREE_BYTES: usize = 2 << 10;
+const MAX_EXEMPT_BYTES: usize = 2 << 10;
 
 /// The bytes that the messages in an inbox may occupy. Clones share one budget.
 #[derive(Clone, Debug)]
@@ -16,7 +16,7 @@ pub(crate) struct InboxBudget(Arc<Semaphore>);
 
 /// The bytes that one message occupies. Dropping this value returns them to the budget.
 #[derive(Debug, Default)]
-pub(crate) struct Charge {
+pub(crate) struct InboxReservation {
     /// `None` for a message that is exempt.
     _permit: Option<OwnedSemaphorePermit>,
 }
@@ -29,14 +29,14 @@ impl InboxBudget {
 
     /// Reserves room for a message. Returns `None` if there is none, and the message must then be
     /// dropped.
-    pub(crate) fn charge(&self, message_bytes: usize) -> Option<Charge> {
-        if message_bytes <= FREE_BYTES {
-            return Some(Charge::default());
+    pub(crate) fn reserve(&self, message_bytes: usize) -> Option<InboxReservation> {
+        if message_bytes <= MAX_EXEMPT_BYTES {
+            return Some(InboxReservation::default());
         }
 
         let permits = u32::try_from(message_bytes).ok()?;
         let permit = Arc::clone(&self.0).try_acquire_many_owned(permits).ok()?;
-        Some(Charge {
+        Some(InboxReservation {
             _permit: Some(permit),
         })
     }

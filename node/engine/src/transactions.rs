@@ -36,10 +36,10 @@ use axolotl_network::{
 use axolotl_txpool::{Recovered, SenderState, TxOrigin, TxPool, TxPoolError};
 use tokio::sync::{Semaphore, mpsc};
 
-use self::early::Early;
+use self::early::EarlyTxQueue;
 use crate::{
     engine::sender_state,
-    inbox_budget::{Charge, InboxBudget},
+    inbox_budget::{InboxBudget, InboxReservation},
 };
 
 /// Limit on the transactions of clients that wait to be gossiped. Further ones are not gossiped.
@@ -55,7 +55,7 @@ const MAX_INBOX_BYTES: usize = 2 * MAX_QUEUED_TRANSACTION_BYTES;
 const MAX_BATCHES_PER_DECODER: usize = 16;
 
 /// Limit on the transactions in a batch that this node gossips.
-const BATCH_COUNT_MAX: usize = 512;
+const MAX_BATCH_TRANSACTIONS: usize = 512;
 /// Shortest interval between two gossiped batches, unless the second is full. It does not delay a
 /// client that waits for each receipt, because such a client sends less often.
 const MIN_BATCH_INTERVAL: Duration = Duration::from_millis(10);
@@ -103,20 +103,20 @@ const READMISSION_ATTEMPTS: u32 = 15;
 const READMISSION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A batch of encoded transactions from a peer, which waits to be decoded.
-struct Arrived {
+struct PeerBatch {
     from: PublicKey,
-    batch: Vec<Bytes>,
+    transactions: Vec<Bytes>,
     /// Identifies the gossip message. `None` if the peer sent the batch directly.
     token: Option<MessageToken>,
-    _charge: Charge,
+    _reservation: InboxReservation,
 }
 
 /// A gossiped batch that added transactions to the pool, and may have to be relayed.
-struct Held {
+struct RelayCandidate {
     token: MessageToken,
-    since: Instant,
+    queued_at: Instant,
     /// The transactions that the batch added to the pool.
-    new: Vec<B256>,
+    new_hashes: Vec<B256>,
 }
 
 /// A handle that passes transactions to the [`TransactionTasks`]. It is cheap to clone.
@@ -127,10 +127,10 @@ pub struct Transactions {
     /// Transactions of this node's clients that wait to be gossiped.
     outbox: mpsc::Sender<Tx>,
     /// Batches from peers that wait to be decoded.
-    inbox: mpsc::Sender<Arrived>,
-    budget: InboxBudget,
-    held: mpsc::Sender<Held>,
-    early: Early,
+    inbox: mpsc::Sender<PeerBatch>,
+    inbox_budget: InboxBudget,
+    relay_queue: mpsc::Sender<RelayCandidate>,
+    retry_queue: EarlyTxQueue,
     network: Network,
     spans: Spans,
 }
@@ -139,9 +139,9 @@ pub struct Transactions {
 pub struct TransactionTasks {
     handle: Transactions,
     outbox: mpsc::Receiver<Tx>,
-    inbox: mpsc::Receiver<Arrived>,
-    held: mpsc::Receiver<Held>,
-    early: early::Waiting,
+    inbox: mpsc::Receiver<PeerBatch>,
+    relay_queue: mpsc::Receiver<RelayCandidate>,
+    retry_queue: early::EarlyTxReceiver,
 }
 
 /// Creates a handle and the tasks behind it. The arrival of transactions is recorded in `spans`.
@@ -154,16 +154,16 @@ pub fn new(
     let (outbox_sender, outbox_receiver) = mpsc::channel(OUTBOX_CAPACITY);
     let (inbox_sender, inbox_receiver) = mpsc::channel(INBOX_CAPACITY);
     let (relay_sender, relay_receiver) = mpsc::channel(RELAY_QUEUE_CAPACITY);
-    let (early_sender, early_receiver) = Early::new();
+    let (early_sender, early_receiver) = EarlyTxQueue::new();
 
     let handle = Transactions {
         chain,
         txpool,
         outbox: outbox_sender,
         inbox: inbox_sender,
-        budget: InboxBudget::new(MAX_INBOX_BYTES),
-        held: relay_sender,
-        early: early_sender,
+        inbox_budget: InboxBudget::new(MAX_INBOX_BYTES),
+        relay_queue: relay_sender,
+        retry_queue: early_sender,
         network,
         spans,
     };
@@ -171,8 +171,8 @@ pub fn new(
         handle: handle.clone(),
         outbox: outbox_receiver,
         inbox: inbox_receiver,
-        held: relay_receiver,
-        early: early_receiver,
+        relay_queue: relay_receiver,
+        retry_queue: early_receiver,
     };
     (handle, tasks)
 }
@@ -180,7 +180,7 @@ pub fn new(
 impl Transactions {
     /// Queues a client's transaction, which is already in the pool, to be gossiped. If the queue is
     /// full, the transaction is not gossiped, but stays in the pool.
-    pub fn announce(&self, tx: Tx) {
+    pub fn gossip(&self, tx: Tx) {
         if self.outbox.try_send(tx).is_err() {
             tracing::warn!(
                 "transactions arrive faster than they can be gossiped; some must wait until this node proposes a block"
@@ -190,17 +190,25 @@ impl Transactions {
 
     /// Queues a batch from a peer to be decoded, or drops the batch if the inbox is full. `token`
     /// identifies the gossip message, and is `None` if the peer sent the batch directly.
-    pub fn arrived(&self, from: PublicKey, batch: Vec<Bytes>, token: Option<MessageToken>) {
+    pub fn queue_peer_batch(
+        &self,
+        from: PublicKey,
+        batch: Vec<Bytes>,
+        token: Option<MessageToken>,
+    ) {
         let batch_bytes = batch.iter().map(|raw| size_of::<Bytes>() + raw.len()).sum();
-        let is_queued = self.budget.charge(batch_bytes).is_some_and(|reservation| {
-            let peer_batch = Arrived {
-                from,
-                batch,
-                token,
-                _charge: reservation,
-            };
-            self.inbox.try_send(peer_batch).is_ok()
-        });
+        let is_queued = self
+            .inbox_budget
+            .reserve(batch_bytes)
+            .is_some_and(|reservation| {
+                let peer_batch = PeerBatch {
+                    from,
+                    transactions: batch,
+                    token,
+                    _reservation: reservation,
+                };
+                self.inbox.try_send(peer_batch).is_ok()
+            });
 
         if !is_queued {
             tracing::debug!(%from, "transactions dropped: too many wait to be decoded");
@@ -209,7 +217,7 @@ impl Transactions {
 
     /// Sends the transactions in the pool to a peer that has just connected: first the executable
     /// ones, then those behind a nonce gap.
-    pub fn greet(&self, peer: PublicKey) {
+    pub fn send_pool_to(&self, peer: PublicKey) {
         let senders = self.txpool.content();
         let pending = senders.iter().flat_map(|sender| &sender.pending);
         let queued = senders.iter().flat_map(|sender| &sender.queued);
@@ -226,7 +234,7 @@ impl Transactions {
     ///
     /// The head is read again for each transaction, because sync may replace the state in the
     /// middle of a batch.
-    fn pool(&self, tx: Tx) -> Result<(), TxPoolError> {
+    fn add_to_pool(&self, tx: Tx) -> Result<(), TxPoolError> {
         let hash = tx.hash();
         let sender = tx.sender();
         let account = self.sender_state(sender);
@@ -259,7 +267,7 @@ impl Transactions {
 
     /// Decodes a batch from a peer, and adds its transactions to the pool. The valid transactions
     /// are added even if others in the batch are malformed.
-    fn take(&self, batch: &[Bytes]) -> Content {
+    fn add_batch_to_pool(&self, batch: &[Bytes]) -> PeerBatchOutcome {
         let mut new_hashes = Vec::new();
         let mut is_malformed = false;
 
@@ -278,9 +286,9 @@ impl Transactions {
             }
 
             match self.txpool.decode(&hash, raw) {
-                Ok(tx) => match self.pool(Arc::clone(&tx)) {
+                Ok(tx) => match self.add_to_pool(Arc::clone(&tx)) {
                     Ok(()) => new_hashes.push(hash),
-                    Err(refusal) => self.early.offer(tx, &refusal),
+                    Err(refusal) => self.retry_queue.queue_if_retryable(tx, &refusal),
                 },
                 Err(error) => {
                     tracing::debug!(%error, "a transaction of a peer does not decode");
@@ -290,56 +298,56 @@ impl Transactions {
         }
 
         if is_malformed {
-            Content::Malformed
+            PeerBatchOutcome::Malformed
         } else if new_hashes.is_empty() {
-            Content::Known
+            PeerBatchOutcome::NothingNew
         } else {
-            Content::New(new_hashes)
+            PeerBatchOutcome::Added(new_hashes)
         }
     }
 
     /// Adds a batch from a peer to the pool. If the batch was gossiped, its message is then queued
     /// for relaying, ignored or rejected.
-    fn process_batch(&self, peer_batch: Arrived) {
-        let outcome = self.take(&peer_batch.batch);
+    fn process_batch(&self, peer_batch: PeerBatch) {
+        let outcome = self.add_batch_to_pool(&peer_batch.transactions);
 
         match (outcome, peer_batch.token) {
-            (Content::New(hashes), Some(token)) => {
-                let candidate = Held {
+            (PeerBatchOutcome::Added(hashes), Some(token)) => {
+                let candidate = RelayCandidate {
                     token,
-                    since: Instant::now(),
-                    new: hashes,
+                    queued_at: Instant::now(),
+                    new_hashes: hashes,
                 };
-                if let Err(error) = self.held.try_send(candidate) {
+                if let Err(error) = self.relay_queue.try_send(candidate) {
                     self.network.ignore(error.into_inner().token);
                 }
             }
-            (Content::Known, Some(token)) => self.network.ignore(token),
-            (Content::Malformed, token) => {
+            (PeerBatchOutcome::NothingNew, Some(token)) => self.network.ignore(token),
+            (PeerBatchOutcome::Malformed, token) => {
                 if let Some(token) = token {
                     self.network.reject(token);
                 }
                 self.network.report(peer_batch.from, Fault::InvalidMessage);
             }
             // A batch that was sent directly is never relayed.
-            (Content::New(_) | Content::Known, None) => {}
+            (PeerBatchOutcome::Added(_) | PeerBatchOutcome::NothingNew, None) => {}
         }
     }
 
     /// Returns whether any of these transactions is still in the pool, and thus in no block.
-    fn any_waits(&self, hashes: &[B256]) -> bool {
+    fn is_any_in_pool(&self, hashes: &[B256]) -> bool {
         hashes.iter().any(|hash| self.txpool.contains(hash))
     }
 }
 
 /// The result of adding a batch from a peer to the pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Content {
+enum PeerBatchOutcome {
     /// The batch added these transactions to the pool. Other nodes may lack them too.
-    New(Vec<B256>),
+    Added(Vec<B256>),
     /// The pool already knew or has refused every transaction. Such a batch is not relayed, or one
     /// peer could make all nodes send the same transactions for ever, by varying the batches.
-    Known,
+    NothingNew,
     /// The batch has an entry that is not a transaction of this chain.
     Malformed,
 }
@@ -353,12 +361,12 @@ fn log_send_failure(result: Result<(), PublishError>) {
 }
 
 /// How far blocks had advanced through the pool, in order of arrival, at the last reminder.
-struct Progress {
+struct InclusionProgress {
     /// The value of [`TxPool::reached`] at that reminder. The pool numbers transactions as they
     /// arrive, and blocks have skipped the executable ones with lower numbers.
-    reached: u64,
+    reached_arrival: u64,
     /// When the pool was last searched for skipped transactions.
-    since: Instant,
+    last_search_at: Instant,
 }
 
 impl TransactionTasks {
@@ -374,8 +382,8 @@ impl TransactionTasks {
         tokio::join!(
             gossip_and_remind(handle.clone(), self.outbox),
             decode_peer_batches(handle.clone(), self.inbox),
-            relay_unincluded_batches(handle.clone(), self.held),
-            early::retry(handle.clone(), self.early),
+            relay_unincluded_batches(handle.clone(), self.relay_queue),
+            early::retry(handle.clone(), self.retry_queue),
             finish_readmission
         );
     }
@@ -395,9 +403,9 @@ pub struct Readmission {
     /// Transactions that are back in the pool, and have yet to be gossiped.
     admitted: Vec<Tx>,
     /// Transactions that a newer head may allow.
-    later: Vec<Tx>,
+    deferred: Vec<Tx>,
     /// Number of transactions that no future block can include. Most are already in a block.
-    refused: usize,
+    refused_count: usize,
 }
 
 impl Readmission {
@@ -429,45 +437,45 @@ impl Readmission {
 
         let journaled_count = transactions.len();
         let mut readmission = Self {
-            later: transactions,
+            deferred: transactions,
             ..Self::default()
         };
-        readmission.admit(chain, txpool);
+        readmission.admit_deferred(chain, txpool);
         if journaled_count + interrupted.len() > 0 {
             tracing::info!(
                 found = journaled_count,
                 pooled = readmission.admitted.len(),
-                later = readmission.later.len(),
-                refused = readmission.refused,
+                later = readmission.deferred.len(),
+                refused = readmission.refused_count,
                 interrupted = interrupted.len(),
                 "readmitted transactions from the journal"
             );
         }
 
         // Keep the deferred transactions in the journal, so that they survive another restart.
-        txpool.set_waiting(readmission.later.clone());
+        txpool.set_waiting(readmission.deferred.clone());
         readmission
     }
 
     /// Tries to add each deferred transaction to the pool. Does nothing if the chain has no state.
-    fn admit(&mut self, chain: &Chain, txpool: &TxPool) {
+    fn admit_deferred(&mut self, chain: &Chain, txpool: &TxPool) {
         let Ok(state) = chain.state(chain.head().height()) else {
             return;
         };
         let params = chain.next_params();
 
-        for tx in std::mem::take(&mut self.later) {
+        for tx in std::mem::take(&mut self.deferred) {
             let account = sender_state(&params, &*state, tx.sender());
             match txpool.add(Arc::clone(&tx), TxOrigin::Returned, account) {
                 Ok(_) | Err(TxPoolError::AlreadyKnown) => self.admitted.push(tx),
-                Err(error) if error.may_pass() => self.later.push(tx),
+                Err(error) if error.may_pass() => self.deferred.push(tx),
                 Err(error) => {
                     tracing::debug!(
                         hash = %tx.hash(),
                         %error,
                         "a transaction of the journal is not admitted again"
                     );
-                    self.refused += 1;
+                    self.refused_count += 1;
                 }
             }
         }
@@ -482,11 +490,11 @@ impl Readmission {
             }
 
             // Retry on a blocking thread, because reading accounts may wait for the disk.
-            if !self.later.is_empty() {
+            if !self.deferred.is_empty() {
                 let handle = handle.clone();
                 let retry = tokio::task::spawn_blocking(move || {
-                    self.admit(&handle.chain, &handle.txpool);
-                    handle.txpool.set_waiting(self.later.clone());
+                    self.admit_deferred(&handle.chain, &handle.txpool);
+                    handle.txpool.set_waiting(self.deferred.clone());
                     self
                 });
                 match retry.await {
@@ -505,12 +513,12 @@ impl Readmission {
                 }
             }
 
-            if self.later.is_empty() {
+            if self.deferred.is_empty() {
                 return;
             }
         }
 
-        for tx in &self.later {
+        for tx in &self.deferred {
             tracing::warn!(
                 hash = %tx.hash(), sender = %tx.sender(), nonce = tx.nonce(),
                 "dropping a journaled transaction: its account cannot pay for it, or the pool is full"
@@ -524,7 +532,7 @@ impl Readmission {
 ///
 /// Batches that arrive while all threads are busy are passed to the next free thread together. So
 /// the higher the load, the fewer threads are woken per batch.
-async fn decode_peer_batches(handle: Transactions, mut inbox: mpsc::Receiver<Arrived>) {
+async fn decode_peer_batches(handle: Transactions, mut inbox: mpsc::Receiver<PeerBatch>) {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let decoder_permits = Arc::new(Semaphore::new(cores));
     let mut received = Vec::new();
@@ -555,7 +563,7 @@ async fn decode_peer_batches(handle: Transactions, mut inbox: mpsc::Receiver<Arr
 ///
 /// A node that is not connected to the entry node may lack that transaction. Nodes that already
 /// have the batch drop the duplicate by its message ID.
-async fn relay_unincluded_batches(handle: Transactions, mut queue: mpsc::Receiver<Held>) {
+async fn relay_unincluded_batches(handle: Transactions, mut queue: mpsc::Receiver<RelayCandidate>) {
     let mut candidates = Vec::new();
     while queue.recv_many(&mut candidates, RELAY_QUEUE_CAPACITY).await > 0 {
         let is_chain_busy = handle.chain.head().header.gas_used > u64::from(BATCH_GAS);
@@ -569,8 +577,8 @@ async fn relay_unincluded_batches(handle: Transactions, mut queue: mpsc::Receive
         // Accepting a message makes the network relay it. The remaining messages need no answer,
         // because the network forgets them after a while.
         for candidate in candidates.drain(..) {
-            let is_recent = candidate.since.elapsed() <= MAX_RELAY_AGE;
-            if is_recent && handle.any_waits(&candidate.new) {
+            let is_recent = candidate.queued_at.elapsed() <= MAX_RELAY_AGE;
+            if is_recent && handle.is_any_in_pool(&candidate.new_hashes) {
                 handle.network.accept(candidate.token);
             }
         }
@@ -580,9 +588,9 @@ async fn relay_unincluded_batches(handle: Transactions, mut queue: mpsc::Receive
 /// Gossips the transactions of this node's clients in batches, and periodically reminds the leaders
 /// of those that blocks have skipped.
 async fn gossip_and_remind(handle: Transactions, mut outbox: mpsc::Receiver<Tx>) {
-    let mut progress = Progress {
-        reached: 0,
-        since: Instant::now(),
+    let mut progress = InclusionProgress {
+        reached_arrival: 0,
+        last_search_at: Instant::now(),
     };
     let mut reminder_timer = tokio::time::interval(REMINDER_INTERVAL);
     reminder_timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -593,15 +601,15 @@ async fn gossip_and_remind(handle: Transactions, mut outbox: mpsc::Receiver<Tx>)
 
     loop {
         tokio::select! {
-            count = outbox.recv_many(&mut unsent, BATCH_COUNT_MAX) => {
+            count = outbox.recv_many(&mut unsent, MAX_BATCH_TRANSACTIONS) => {
                 if count == 0 {
                     return;
                 }
 
                 // Unless the batch is full, wait until it is due and add what has arrived by then.
-                if count < BATCH_COUNT_MAX && Instant::now() < next_batch_at {
+                if count < MAX_BATCH_TRANSACTIONS && Instant::now() < next_batch_at {
                     tokio::time::sleep_until(next_batch_at.into()).await;
-                    while unsent.len() < BATCH_COUNT_MAX
+                    while unsent.len() < MAX_BATCH_TRANSACTIONS
                         && let Ok(tx) = outbox.try_recv()
                     {
                         unsent.push(tx);
@@ -635,20 +643,20 @@ fn batch_interval(count: usize, collection_time: Duration) -> Duration {
 
 /// Sends the transactions of this node's clients that blocks have skipped to the leader and to the
 /// validator after it.
-fn remind_leaders(handle: &Transactions, progress: &mut Progress) {
+fn remind_leaders(handle: &Transactions, progress: &mut InclusionProgress) {
     // Transactions are numbered in order of arrival. Find the number below which they were skipped.
     let reached_arrival = handle.txpool.reached();
-    let skipped_below = if reached_arrival > progress.reached {
+    let skipped_below = if reached_arrival > progress.reached_arrival {
         // Use the number that blocks had reached at the previous reminder. Peers receive recent
         // transactions in another order, so a block can overtake one that the leader does have.
-        std::mem::replace(&mut progress.reached, reached_arrival)
-    } else if progress.since.elapsed() >= INCLUSION_TIMEOUT {
+        std::mem::replace(&mut progress.reached_arrival, reached_arrival)
+    } else if progress.last_search_at.elapsed() >= INCLUSION_TIMEOUT {
         // Blocks include nothing from this pool, so every transaction counts as skipped.
         u64::MAX
     } else {
         return;
     };
-    progress.since = Instant::now();
+    progress.last_search_at = Instant::now();
 
     let skipped = handle
         .txpool

@@ -12,7 +12,9 @@ use std::{
     time::Duration,
 };
 
-use axolotl_chain::{Head, RawBlock, Requester, ServedBlock, StorageError, serve_snapshot};
+use axolotl_chain::{
+    Head, RawBlock, ServedBlock, StateSyncRequester, StorageError, serve_snapshot,
+};
 use axolotl_common::{Epoch, Height, SignedRecord, membership::RecordKind};
 use axolotl_jsonrpc::reasons::{BLOCK_NOT_HELD, FOLLOWERS_NOT_SERVED};
 use parking_lot::Mutex;
@@ -131,9 +133,10 @@ fn reply(rpc: &RpcCall, request: SyncRequest) -> Answer {
             ANSWER_BYTES,
         ))?),
         SyncRequest::Receipts(first, count) => encode(&receipts(rpc, first, most(count))?),
-        SyncRequest::State(request) => {
-            encode(&serve_snapshot(chain, &request, Requester::Other).map_err(RpcError::internal)?)
-        }
+        SyncRequest::State(request) => encode(
+            &serve_snapshot(chain, &request, StateSyncRequester::Other)
+                .map_err(RpcError::internal)?,
+        ),
         SyncRequest::Genesis(offset) => {
             let part = node.genesis_path().map(|path| genesis_part(&path, offset));
             encode(&part.transpose().map_err(RpcError::internal)?.flatten())

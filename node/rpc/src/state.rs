@@ -187,7 +187,7 @@ impl Rpc {
         let mut places = self
             .chain()
             .indexes()
-            .possible_places(hash)
+            .possible_positions(hash)
             .map_err(RpcError::internal)?;
         let head = self.head_height();
         places.retain(|(height, _)| height.0 <= head);

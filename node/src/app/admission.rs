@@ -93,7 +93,7 @@ pub(super) async fn run(mut admission: Admission) -> anyhow::Result<()> {
             let drafted = staged
                 .as_ref()
                 .map_or(&[][..], |staged| &staged.draft.members);
-            let sets = admission.chain.sets();
+            let sets = admission.chain.validator_sets();
             list.retain(|key, _| !is_barred(key, &validators, &sets, drafted, &registered));
             let seated: BTreeSet<_> = validators
                 .members()

@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use anyhow::{Context, ensure};
 use axolotl_common::{KeyPair, Mandate};
 use axolotl_engine::{
-    engine::{Engine, EngineError, EngineParts, StatusBook, StatusFacts},
-    sync::{self, Applier, Copier, Sources, SyncHandle, Trust},
+    engine::{Engine, EngineError, EngineParts, SharedStatusFacts, StatusFacts},
+    sync::{self, Applier, Sources, StateSyncTrust, StateSyncer, SyncHandle},
     transactions::{self, Readmission, Transactions},
 };
 use axolotl_network::{Network, NetworkConfig};
@@ -38,7 +38,7 @@ pub(super) struct Consensus {
     pub(super) sync: SyncHandle,
     pub(super) applier: Arc<dyn Applier>,
     pub(super) sources: Sources,
-    pub(super) trust: Trust,
+    pub(super) trust: StateSyncTrust,
     pub(super) meters: Meters,
     engine_end: oneshot::Receiver<Result<(), EngineError>>,
     /// Stops the engine, which outlives the request to shut down: it still has to hand over the lead.
@@ -56,7 +56,8 @@ impl Consensus {
     ) -> anyhow::Result<Self> {
         let Storage { data, chain, .. } = storage;
         let mut tasks = Tasks::default();
-        let book = StatusBook::new(StatusFacts::of(&recovered.previous, chain).into());
+        let book =
+            SharedStatusFacts::new(StatusFacts::at_startup(&recovered.previous, chain).into());
         let mut metrics = prometheus_client::registry::Registry::default();
         let status = events::status_source(chain.clone(), Arc::clone(&book));
         let (key, (network, network_events, network_task)) = if listeners.follower.is_some() {
@@ -90,10 +91,10 @@ impl Consensus {
             log: recovered.log,
             network: network.clone(),
             incarnation: data.incarnation(),
-            previous: recovered.previous,
+            previous_run: recovered.previous,
             volume: data.volume_id(),
-            book,
-            data: Arc::clone(data),
+            status_facts: book,
+            data_dir: Arc::clone(data),
             mandate: storage.authority.as_ref().map_or_else(
                 || watch::channel(Mandate::default()).1,
                 ObeyedAuthority::watch,
@@ -111,8 +112,8 @@ impl Consensus {
             &mut tasks,
         );
 
-        let trust = Trust::new(config.trusted_block, listeners.registry.is_some());
-        let copier = Copier {
+        let trust = StateSyncTrust::new(config.trusted_block, listeners.registry.is_some());
+        let copier = StateSyncer {
             chain: chain.clone(),
             engine: engine.clone(),
             mode: config.sync,
@@ -180,7 +181,7 @@ impl Consensus {
     /// Stops voting, lets chain sync finish its write, and ends the tasks.
     pub(super) async fn stop(mut self) {
         drop(self.voting);
-        self.sync.ended().await;
+        self.sync.wait_until_stopped().await;
         self.tasks.shutdown().await;
     }
 }
@@ -242,7 +243,7 @@ fn start_gossip(
 fn start_sync(
     sources: Sources,
     synced: Arc<events::SyncedChain>,
-    copier: Copier,
+    copier: StateSyncer,
     shutdown: CancellationToken,
     tasks: &mut Tasks,
 ) -> SyncHandle {

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use alloy_primitives::Bytes;
 use anyhow::bail;
-use axolotl_chain::{Chain, Lineage, RawBlock, Rejection, Requester, StorageError, TrustedBlock};
+use axolotl_chain::{
+    Chain, ImportRejection, Lineage, RawBlock, StateSyncRequester, StorageError, TrustedBlock,
+};
 use axolotl_common::{Hash, Height, recovery::SealNote};
 use axolotl_consensus::{AmnesiaAnswer, SignedVote};
 use axolotl_network::{Network, NetworkEvent, NetworkEvents, PeerStatus, StatusSource, SyncBlock};
@@ -14,7 +16,7 @@ use tokio::sync::{Semaphore, watch};
 
 use crate::{admin::Readiness, node::Node, release, ticks};
 use axolotl_engine::{
-    engine::{Engine, StatusBook},
+    engine::{Engine, SharedStatusFacts},
     sync::{Applier, ApplyError, BlockSource, SyncHandle, serve_snapshot},
     transactions::{Transactions, pool_sync},
 };
@@ -59,7 +61,8 @@ impl Dispatch {
                 transactions,
                 token,
             } => {
-                self.transactions.arrived(from, transactions, token);
+                self.transactions
+                    .queue_peer_batch(from, transactions, token);
             }
             NetworkEvent::Record { from, bytes, token } => {
                 if let Err(token) = self.engine.deliver_record(from, bytes, token) {
@@ -78,8 +81,9 @@ impl Dispatch {
                     head_height: status.height,
                     is_unfit: status.unfit,
                 };
-                self.engine.highest_vote_seen(testimony, seal);
-                self.sync.peer_height(peer, status.height, status.oldest);
+                self.engine.deliver_highest_vote(testimony, seal);
+                self.sync
+                    .report_peer_heights(peer, status.height, status.oldest);
             }
             NetworkEvent::BlocksWanted {
                 first,
@@ -87,7 +91,7 @@ impl Dispatch {
                 unverified,
                 reply,
                 ..
-            } => self.sync.serve(first, count, unverified, reply),
+            } => self.sync.serve_blocks(first, count, unverified, reply),
             NetworkEvent::ReceiptsWanted {
                 first,
                 count,
@@ -115,11 +119,11 @@ impl Dispatch {
             }
             NetworkEvent::Connected(peer) => {
                 self.engine.peer_connected(peer);
-                self.transactions.greet(peer);
+                self.transactions.send_pool_to(peer);
             }
             NetworkEvent::Disconnected(peer) => {
                 self.engine.peer_disconnected(peer);
-                self.sync.peer_gone(peer);
+                self.sync.report_peer_disconnected(peer);
             }
         }
     }
@@ -149,10 +153,10 @@ impl Applier for SyncedChain {
         match contradicted {
             Some(trusted) => Err(ApplyError {
                 tip: self.tip_height(),
-                why: Rejection::OtherBlock(trusted.height).into(),
+                why: ImportRejection::OtherBlock(trusted.height).into(),
             }),
             None if blocks.is_empty() => Ok(self.tip_height()),
-            None => self.engine.apply(blocks),
+            None => self.engine.apply_blocks(blocks),
         }
     }
 }
@@ -187,23 +191,23 @@ impl BlockSource for SyncedChain {
         })
     }
 
-    fn snapshot(&self, request: &[u8], requester: Requester) -> Option<Bytes> {
+    fn snapshot(&self, request: &[u8], requester: StateSyncRequester) -> Option<Bytes> {
         serve_snapshot(&self.chain, request, requester)
     }
 }
 
 /// Notifies sync of each new head, and of the heights in consensus messages.
 pub(super) async fn follow(chain: Chain, engine: Engine, sync: SyncHandle) -> anyhow::Result<()> {
-    let (mut heads, mut behind) = (chain.subscribe(), engine.behind());
+    let (mut heads, mut behind) = (chain.subscribe(), engine.height_seen_ahead());
     loop {
         tokio::select! {
             changed = heads.changed() => {
                 changed?;
-                sync.committed(heads.borrow_and_update().height());
+                sync.report_committed(heads.borrow_and_update().height());
             }
             changed = behind.changed() => {
                 changed?;
-                sync.behind(*behind.borrow_and_update());
+                sync.report_later_height(*behind.borrow_and_update());
             }
         }
     }
@@ -261,7 +265,7 @@ async fn until_unready(node: &Node) {
 }
 
 /// Answers the status exchange from what is durable.
-pub(super) fn status_source(chain: Chain, book: StatusBook) -> StatusSource {
+pub(super) fn status_source(chain: Chain, book: SharedStatusFacts) -> StatusSource {
     Arc::new(move |peer| {
         let head = chain.head();
         let facts = book.lock();
@@ -271,10 +275,10 @@ pub(super) fn status_source(chain: Chain, book: StatusBook) -> StatusSource {
             oldest: chain.oldest_block(),
             head: Hash(head.hash.0),
             epoch: head.validators.epoch(),
-            sealed: facts.sealed,
-            unfit: facts.unfit || facts.hung,
+            sealed: facts.sealed_epoch,
+            unfit: facts.is_unfit || facts.is_hung,
             version: release::agent(),
-            highest_vote_of_you: facts.votes.get(peer).cloned(),
+            highest_vote_of_you: facts.highest_votes.get(peer).cloned(),
             seal_of_you: facts.seals.get(peer).cloned(),
         }
     })

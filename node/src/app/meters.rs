@@ -26,7 +26,7 @@ impl Meters {
             .traces
             .as_ref()
             .map_or_else(Spans::default, |traces| Spans::new(traces.share));
-        let engine = EngineMetrics::default().traced_by(spans.clone());
+        let engine = EngineMetrics::default().with_spans(spans.clone());
         let rpc = RpcMetrics::default().traced_by(spans.clone());
         let mut catalog = Catalog::new(&mut registry);
         storage.txpool.counters().declare(&mut catalog);

@@ -88,8 +88,10 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
             .await
         {
             Ok(Some(clearance)) => {
-                (logs.previous.proofs, logs.previous.is_held) =
-                    (clearance.proofs, clearance.is_held);
+                (
+                    logs.previous.frontier_proofs,
+                    logs.previous.is_held_as_old_copy,
+                ) = (clearance.proofs, clearance.is_held);
             }
             stopped => {
                 close(listeners.stop(), storage).await;

@@ -21,7 +21,7 @@ pub(super) struct RpcNode {
 
 impl NodeHandle for RpcNode {
     fn announce(&self, tx: Tx) {
-        self.transactions.announce(tx);
+        self.transactions.gossip(tx);
     }
 
     fn status(&self) -> NodeSelfStatus {
@@ -45,7 +45,7 @@ impl NodeHandle for RpcNode {
     }
 
     fn approve(&self, record: Hash, approvals: Vec<Approval>) -> bool {
-        self.node.engine.approve(record, &approvals)
+        self.node.engine.add_approvals(record, &approvals)
     }
 
     fn authority(&self, appointment: Option<&Appointment>) -> Option<PublicKey> {

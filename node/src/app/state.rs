@@ -66,21 +66,21 @@ pub(super) async fn open_chain(
     let address_index = config.lookups.address_index(is_development);
     tracing::info!(?state_history, address_index, "opening the chain");
     let options = StorageOptions {
-        awaits_state_from: awaits_state_from(config, &spec, data),
+        min_blocks_for_state_sync: awaits_state_from(config, &spec, data),
         state_history,
         address_index: Some(address_index),
         segment_bytes: config.retention.segment_bytes(),
-        ..StorageOptions::within(config.memory_budget)
+        ..StorageOptions::for_memory_budget(config.memory_budget)
     };
     let opened = tokio::task::spawn_blocking(move || {
         Chain::open(&dir, spec, genesis, options, &mut |replay| {
             // The genesis is loaded. A replay can take far longer than replacing this node.
             drop(loading.take());
             let progress = Starting::ReplayingBlocks {
-                done: replay.done,
-                total: replay.total,
+                done: replay.replayed_blocks,
+                total: replay.total_blocks,
             };
-            if replay.done % REPLAY_LOG_INTERVAL == 0 {
+            if replay.replayed_blocks % REPLAY_LOG_INTERVAL == 0 {
                 tracing::info!("{progress}");
             }
             readiness.send_replace(Readiness::Starting(progress));
@@ -102,7 +102,7 @@ pub(super) async fn build_missing(
     let mut copied = Instant::now();
     while node.chain.lacks_state() {
         tokio::time::sleep(INTERVAL).await;
-        if node.sync.status().borrow().copied.is_some() {
+        if node.sync.status().borrow().state_sync_progress.is_some() {
             copied = Instant::now();
         }
         // A follower with only the summary of the genesis has no other way.

@@ -76,7 +76,7 @@ impl Storage {
             tracing::warn!(path = %stretch.path.display(), position = stretch.position, bytes = stretch.bytes, "the consensus log has unreadable records; check the disk");
         }
         let previous = PreviousRun::read(data, &log, &chain)?;
-        if let Some(reason) = &previous.unfit {
+        if let Some(reason) = &previous.volume_unfitness {
             tracing::error!(%reason, code = reason.code(), "this node follows the chain without voting, and must be replaced; keep its data until the chain runs without it");
         }
         readiness.send_replace(Readiness::Starting(Starting::ReadingJournal));

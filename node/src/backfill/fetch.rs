@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use alloy_primitives::Bytes;
-use axolotl_chain::{Chain, Replacement};
+use axolotl_chain::{Chain, UnverifiedBlock};
 use axolotl_common::Height;
-use axolotl_engine::sync::{Answer, Sources, add_failures, repeat_declined};
+use axolotl_engine::sync::{SourceFuture, Sources, add_failures, retry_while_declined};
 use axolotl_ledger::failures::MAX_REVERT_BYTES;
 use axolotl_network::{SyncBlock, limits::REQUESTS_PER_S};
 use axolotl_storage::block_log::{failed_count, raw_transactions};
@@ -20,9 +20,9 @@ const MAX_BYTES: usize = 16 << 20;
 const REQUEST_INTERVAL: Duration = Duration::from_millis(10);
 const _: () = assert!(REQUEST_INTERVAL.as_secs_f64() * REQUESTS_PER_S > 1.5);
 
-async fn ask<'a, T>(request: impl Fn() -> Answer<'a, T>) -> Result<T, Miss> {
+async fn ask<'a, T>(request: impl Fn() -> SourceFuture<'a, T>) -> Result<T, Miss> {
     let next = Instant::now() + REQUEST_INTERVAL;
-    let answer = repeat_declined(request).await;
+    let answer = retry_while_declined(request).await;
     sleep_until(next).await;
     answer.map_err(|error| {
         tracing::debug!(%error, "a backfill request has no answer");
@@ -35,7 +35,7 @@ pub(super) async fn chunk(
     chain: &Chain,
     sources: &Sources,
     chunk: &Chunk,
-) -> Result<Vec<Replacement>, Miss> {
+) -> Result<Vec<UnverifiedBlock>, Miss> {
     let (source, count) = (&chunk.source, chunk.count());
     let rest = |have: usize| {
         (
@@ -76,13 +76,13 @@ pub(super) async fn chunk(
             return Err(Miss::TooLarge(receipts.len() as u64));
         }
     }
-    let whole = |(block, receipts): (SyncBlock, _)| Replacement {
+    let whole = |(block, receipts): (SyncBlock, _)| UnverifiedBlock {
         block: block.block,
         proof: block.proof,
         receipts,
         failures: None,
     };
-    let mut blocks: Vec<Replacement> = blocks.into_iter().zip(receipts).map(whole).collect();
+    let mut blocks: Vec<UnverifiedBlock> = blocks.into_iter().zip(receipts).map(whole).collect();
     let added = add_failures(chain, sources, source, &mut blocks).await;
     added.map(|()| blocks).map_err(|_| Miss::NoAnswer)
 }

@@ -8,9 +8,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use axolotl_chain::Replacement;
+use axolotl_chain::UnverifiedBlock;
 use axolotl_common::Height;
-use axolotl_engine::sync::{Offer, Source};
+use axolotl_engine::sync::{Source, SourceOffer};
 
 /// Sources that are asked at a time.
 const SOURCES: usize = 3;
@@ -133,7 +133,7 @@ impl Planner {
     pub(super) fn plan(
         &mut self,
         wanted: RangeInclusive<u64>,
-        offers: &[Offer],
+        offers: &[SourceOffer],
         load: Load,
         now: Instant,
     ) -> Vec<Chunk> {
@@ -153,12 +153,12 @@ impl Planner {
     fn chunks(
         &self,
         wanted: &RangeInclusive<u64>,
-        offers: &[Offer],
+        offers: &[SourceOffer],
         load: Load,
         needs_receipts: bool,
         now: Instant,
     ) -> Vec<Chunk> {
-        let chunk_of = |offer: &Offer, last: u64| {
+        let chunk_of = |offer: &SourceOffer, last: u64| {
             let record = self.records.get(&offer.source.to_string());
             // A gap in a lower chunk would replace the record of the one that holds up the backfill.
             if last < *wanted.end() && record.is_some_and(|record| now < record.until) {
@@ -167,7 +167,7 @@ impl Planner {
             let allowed =
                 record.map_or(u64::MAX, |record| record.allows(last, needs_receipts, now));
             let first = last.saturating_sub(allowed.min(self.chunk_blocks(load)).checked_sub(1)?);
-            let held = offer.holds.range_containing(Height(last))?;
+            let held = offer.held_blocks.range_containing(Height(last))?;
             Some(Chunk {
                 source: Arc::clone(&offer.source),
                 heights: first.max(*held.start()).max(*wanted.start())..=last,
@@ -195,8 +195,8 @@ impl Planner {
     }
 
     /// Sizes the next chunks by one that has arrived.
-    pub(super) fn arrived(&mut self, chunk: &Chunk, blocks: &[Replacement]) {
-        let size = |one: &Replacement| {
+    pub(super) fn arrived(&mut self, chunk: &Chunk, blocks: &[UnverifiedBlock]) {
+        let size = |one: &UnverifiedBlock| {
             one.block.len() + one.proof.size() + one.receipts.as_ref().map_or(0, |all| all.len())
         };
         let bytes = blocks.iter().map(size).sum::<usize>().max(1) as u64;

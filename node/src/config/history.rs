@@ -2,7 +2,7 @@
 
 use std::{str::FromStr, time::Duration};
 
-use axolotl_chain::{MIN_BLOCKS, MIN_STATE_BLOCKS, StateHistory};
+use axolotl_chain::{MIN_RETAINED_BLOCKS, MIN_STATE_BLOCKS, StateHistory};
 use axolotl_service::user_file;
 use axolotl_storage::block_log::BLOCK_LOG_OPTIONS;
 
@@ -105,7 +105,7 @@ impl FromStr for BlocksKept {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         match text.parse() {
             _ if text.eq_ignore_ascii_case("all") => Ok(Self(None)),
-            Ok(MIN_BLOCKS..) => Ok(Self(text.parse().ok())),
+            Ok(MIN_RETAINED_BLOCKS..) => Ok(Self(text.parse().ok())),
             Ok(_) => Err("expected 1000 blocks at least"),
             Err(_) => Err("expected a number of blocks, or all"),
         }

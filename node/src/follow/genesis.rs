@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use axolotl_chain::{EpochSurvey, RawBlock, ServedBlock};
+use axolotl_chain::{EpochPrecheck, RawBlock, ServedBlock};
 use axolotl_common::Hash;
 use axolotl_engine::sync::SyncMode;
 use axolotl_files::remove_if_there;
@@ -158,7 +158,7 @@ async fn summary(upstream: &Endpoint) -> Result<GenesisSummary, Miss> {
         .await?;
     let first = blocks.pop().filter(|block| block.proof.height() == height);
     let first = RawBlock::from(first.ok_or(Miss::Invalid)?);
-    EpochSurvey::new(spec)
+    EpochPrecheck::new(spec)
         .follow(&first)
         .map_err(|_| Miss::Invalid)?;
     Ok(summary)

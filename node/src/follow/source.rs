@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc};
 use alloy_primitives::Bytes;
 use axolotl_chain::{ServedBlock, SnapshotRequest};
 use axolotl_common::{Height, PublicKey};
-use axolotl_engine::sync::{Answer, Source, SourceError};
+use axolotl_engine::sync::{Source, SourceError, SourceFuture};
 use axolotl_jsonrpc::reasons::BLOCK_NOT_HELD;
 use axolotl_network::{Fault, RequestError, SyncBlock, limits::SYNC_TIMEOUT};
 use axolotl_rpc::{ErrorKind, followers::protocol::SyncRequest};
@@ -101,7 +101,7 @@ impl UpstreamSource {
         borsh::from_slice(&bytes).map_err(|_| self.failure(Trouble::Malformed))
     }
 
-    fn block_list(&self, request: SyncRequest, most: u32) -> Answer<'_, Vec<SyncBlock>> {
+    fn block_list(&self, request: SyncRequest, most: u32) -> SourceFuture<'_, Vec<SyncBlock>> {
         Box::pin(async move {
             Ok(self
                 .list(request, most)
@@ -124,15 +124,15 @@ impl Source for UpstreamSource {
         Some(self.endpoint().key())
     }
 
-    fn blocks(&self, first: Height, count: u32) -> Answer<'_, Vec<SyncBlock>> {
+    fn blocks(&self, first: Height, count: u32) -> SourceFuture<'_, Vec<SyncBlock>> {
         self.block_list(SyncRequest::Blocks(first, count), count)
     }
 
-    fn old_blocks(&self, first: Height, count: u32) -> Answer<'_, Vec<SyncBlock>> {
+    fn old_blocks(&self, first: Height, count: u32) -> SourceFuture<'_, Vec<SyncBlock>> {
         self.block_list(SyncRequest::OldBlocks(first, count), count)
     }
 
-    fn receipts(&self, first: Height, count: u32) -> Answer<'_, Vec<Bytes>> {
+    fn receipts(&self, first: Height, count: u32) -> SourceFuture<'_, Vec<Bytes>> {
         Box::pin(async move {
             let receipts: Vec<Vec<u8>> = self
                 .list(SyncRequest::Receipts(first, count), count)
@@ -141,7 +141,7 @@ impl Source for UpstreamSource {
         })
     }
 
-    fn state(&self, request: Bytes) -> Answer<'_, Option<Bytes>> {
+    fn state(&self, request: Bytes) -> SourceFuture<'_, Option<Bytes>> {
         Box::pin(async move {
             let request =
                 SnapshotRequest::try_from_slice(&request).expect("state sync has encoded it");

@@ -144,7 +144,7 @@ impl Watch<'_> {
                 .apply(blocks.into_iter().map(sync_block).collect())
             {
                 // Before the claim, or sync would fetch these blocks again.
-                Ok(height) => node.sync.committed(height),
+                Ok(height) => node.sync.report_committed(height),
                 Err(error) if error.is_peer_fault() => {
                     tracing::warn!(%error, "rejected a block from an upstream");
                     return Ok(Err(Trouble::Invalid));
@@ -206,15 +206,16 @@ impl Watch<'_> {
         let announced = announced.filter(|_| trouble.is_none());
         let offer = UpstreamOffer {
             source: Arc::clone(&self.source) as _,
-            claims: announced.map(|announced| (announced.oldest, announced.epoch)),
+            oldest_and_epoch: announced.map(|announced| (announced.oldest, announced.epoch)),
         };
         self.node.sources.set_upstream(key, offer);
         match announced {
-            Some(announced) => self
-                .node
-                .sync
-                .peer_height(key, announced.height, announced.oldest),
-            None => self.node.sync.peer_gone(key),
+            Some(announced) => {
+                self.node
+                    .sync
+                    .report_peer_heights(key, announced.height, announced.oldest);
+            }
+            None => self.node.sync.report_peer_disconnected(key),
         }
         // The kind decides, since an upstream chooses the text.
         let kind = |trouble: &Option<Trouble>| trouble.as_ref().map(std::mem::discriminant);

@@ -71,7 +71,7 @@ impl ObeyedAuthority {
                 .map(|certificate| certificate.epoch);
             mandate
                 .lowest_obeyed_generation(&head.validators, certified)
-                .max(head.generation)
+                .max(head.authority_generation)
         })
     }
 
@@ -133,7 +133,7 @@ impl ObeyedAuthority {
             self.authorities
                 .appointed_authority(&self.chain, Some(owners), Some(appointment))
         })?;
-        (authority.generation >= head.generation).then_some(authority)
+        (authority.generation >= head.authority_generation).then_some(authority)
     }
 
     /// Waits until a new epoch, or its first block, makes this node obey an authority.

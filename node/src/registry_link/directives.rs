@@ -126,7 +126,7 @@ impl Servant {
         directive: Directive,
     ) -> (Result<(), DirectiveRefusal>, Option<Box<RecoveryAnswer>>) {
         if let Some(epoch) = in_force(&directive) {
-            self.node.trust.signed(epoch);
+            self.node.trust.note_signed_epoch(epoch);
         }
         match directive {
             // Lists of peers were applied before.
@@ -150,7 +150,7 @@ impl Servant {
             | Directive::Seal { .. }
             | Directive::Stage { .. }
             | Directive::Stop { .. }) => {
-                let answer = self.node.engine.obey(directive).await;
+                let answer = self.node.engine.execute_directive(directive).await;
                 if let Ok(done) = &answer.outcome {
                     tracing::debug!(%done, "a directive is carried out");
                 }

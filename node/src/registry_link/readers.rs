@@ -5,17 +5,17 @@ use std::{fmt, sync::Arc};
 use alloy_primitives::Bytes;
 use axolotl_chain::{ServedBlock, SnapshotAnswer, SnapshotRequest, stored::StoredRequest};
 use axolotl_common::{Height, NodeId, ProcessId, registry_api::HistoryOffer};
-use axolotl_engine::sync::{Answer, Offer, Source, SourceError};
+use axolotl_engine::sync::{Source, SourceError, SourceFuture, SourceOffer};
 use axolotl_network::SyncBlock;
 use borsh::BorshDeserialize;
 
 use super::{CallError, RegistryClient};
 
 /// Returns the readers that a heartbeat's answer names, as sources.
-pub(super) fn offers(client: &RegistryClient, readers: Vec<HistoryOffer>) -> Vec<Offer> {
+pub(super) fn offers(client: &RegistryClient, readers: Vec<HistoryOffer>) -> Vec<SourceOffer> {
     let offer = |offer: HistoryOffer| {
-        Some(Offer {
-            holds: offer.holds?,
+        Some(SourceOffer {
+            held_blocks: offer.holds?,
             source: Arc::new(HistoryReaderLink {
                 client: client.clone(),
                 id: offer.reader,
@@ -63,7 +63,7 @@ impl HistoryReaderLink {
 }
 
 impl Source for HistoryReaderLink {
-    fn blocks(&self, first: Height, count: u32) -> Answer<'_, Vec<SyncBlock>> {
+    fn blocks(&self, first: Height, count: u32) -> SourceFuture<'_, Vec<SyncBlock>> {
         Box::pin(async move {
             let blocks: Vec<ServedBlock> = self.ask(StoredRequest::Blocks(first, count)).await?;
             let sent = |served: ServedBlock| SyncBlock {
@@ -75,7 +75,7 @@ impl Source for HistoryReaderLink {
         })
     }
 
-    fn receipts(&self, first: Height, count: u32) -> Answer<'_, Vec<Bytes>> {
+    fn receipts(&self, first: Height, count: u32) -> SourceFuture<'_, Vec<Bytes>> {
         Box::pin(async move {
             let receipts: Vec<Vec<u8>> = self.ask(StoredRequest::Receipts(first, count)).await?;
             Ok(receipts
@@ -86,7 +86,7 @@ impl Source for HistoryReaderLink {
         })
     }
 
-    fn state(&self, request: Bytes) -> Answer<'_, Option<Bytes>> {
+    fn state(&self, request: Bytes) -> SourceFuture<'_, Option<Bytes>> {
         Box::pin(async move {
             let request = StoredRequest::State(decode::<SnapshotRequest>(&request)?);
             let answer: Option<SnapshotAnswer> = self.ask(request).await?;

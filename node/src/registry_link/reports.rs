@@ -214,7 +214,7 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
         catching_up: node.catching_up(),
         resources: node.resources.read(),
         last_commit_age_ms: status.last_commit_age_ms,
-        commits: Some(node.commits.take(std::time::Instant::now())),
+        commits: Some(node.commits.take_report(std::time::Instant::now())),
         voting: status.voting,
         unfit: status.unfit,
         sealed: status.sealed,
@@ -324,23 +324,23 @@ async fn listen(
     while let Some(update) = received.recv().await {
         match update {
             PresenceUpdate::Registered(response) => {
-                node.trust.reported(response.epoch);
+                node.trust.note_registry_epoch(response.epoch);
                 tracing::debug!(role = ?response.role, "registered");
                 node.engine
-                    .proofs_seen(response.proofs.with_highest(response.certificate));
+                    .deliver_frontier_proofs(response.proofs.with_highest(response.certificate));
             }
             PresenceUpdate::NewerEpoch(epoch) => {
-                node.trust.reported(epoch);
+                node.trust.note_registry_epoch(epoch);
                 tracing::info!(%epoch, "the registry reports a newer epoch; sync will fetch it");
             }
             PresenceUpdate::Answered(health) => {
                 node.engine
-                    .proofs_seen(health.proofs.with_highest(health.certificate));
+                    .deliver_frontier_proofs(health.proofs.with_highest(health.certificate));
                 node.sources
-                    .set_stored(readers::offers(&client, health.readers));
+                    .set_stored_history(readers::offers(&client, health.readers));
                 peers.note_joining(&health.joining);
                 if !health.held {
-                    node.engine.release();
+                    node.engine.release_hold();
                 }
                 if health.wanted_ends != looked_up {
                     looked_up.clone_from(&health.wanted_ends);
@@ -363,9 +363,9 @@ async fn listen(
             }
             PresenceUpdate::Frontier(frontier) => {
                 node.engine
-                    .proofs_seen(frontier.proofs.with_highest(frontier.certificate));
+                    .deliver_frontier_proofs(frontier.proofs.with_highest(frontier.certificate));
                 if !frontier.held {
-                    node.engine.release();
+                    node.engine.release_hold();
                 }
             }
             PresenceUpdate::Refused(error) => tracing::debug!(%error, "refused"),
@@ -418,9 +418,9 @@ async fn watch_blocks(
         tick.tick().await;
         let engine = node.engine.status().borrow().clone();
         // A round that slow executions extend, in each of its three steps, is no failure, nor is the pause between blocks.
-        let limit = limit + 3 * engine.stretch + node.block_pause();
+        let limit = limit + 3 * engine.extended_timeout + node.block_pause();
         let stalled = engine
-            .work_since
+            .work_pending_since
             .map(|since| since.elapsed())
             .filter(|age| *age >= limit);
         let Some(age) = stalled else {
@@ -441,7 +441,7 @@ async fn watch_blocks(
             height: engine.height,
             round: engine.round,
             last_commit_age_ms: engine
-                .last_decided
+                .last_decided_at
                 .map_or(age, |at| at.elapsed())
                 .as_millis() as u64,
             peers: node.network.connected(),

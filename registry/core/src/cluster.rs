@@ -15,7 +15,7 @@ use crate::{
         upgrades::Upgrades,
     },
     kernel::{feature_requests::FeatureRequests, state::KernelState},
-    types::{rules::Rules, stored::Stored},
+    types::{rules::ClusterRules, stored::StoreContents},
 };
 
 /// The registry's knowledge of the cluster: the state of the kernel and of the features.
@@ -34,7 +34,7 @@ pub struct Cluster {
     /// The data of removed nodes that is still on disk.
     pub(crate) retention: Retention,
     /// How far back the chain's blocks are meant to be available.
-    pub(crate) floor: Floor,
+    pub(crate) history_floor: Floor,
     /// The restoration of missing blocks, and the losses that were accepted.
     pub(crate) restoration: Restoration,
     /// The newest verified backups.
@@ -46,8 +46,8 @@ pub struct Cluster {
 impl Cluster {
     /// Rebuilds the state from the contents of the store.
     pub(crate) fn restored(
-        mut stored: Stored,
-        rules: &Rules,
+        mut stored: StoreContents,
+        rules: &ClusterRules,
         wall_ms: u64,
     ) -> Result<Self, GenesisError> {
         let managed_observers = stored
@@ -60,16 +60,20 @@ impl Cluster {
         let mut cluster = Self {
             maintenance: Maintenance::restored(stored.maintenance.take()),
             upgrades: Upgrades::restored(stored.upgrade.take(), stored.seen_releases.take()),
-            scaling: Scaling::restored(stored.observers, managed_observers, &rules.observers),
+            scaling: Scaling::restored(
+                stored.requested_observers,
+                managed_observers,
+                &rules.observers,
+            ),
             spares: Spares::default(),
             retention: Retention::restored(
-                take(&mut stored.kept).into_values(),
-                rules.keep_replaced,
+                take(&mut stored.retained_data).into_values(),
+                rules.replaced_data_ttl,
                 wall_ms,
             ),
-            floor: Floor::restored(stored.floor.take(), stored.nodes.values()),
+            history_floor: Floor::restored(stored.history_floor.take(), stored.nodes.values()),
             restoration: Restoration::restored(take(&mut stored.accepted_loss)),
-            backups: Backups::restored(take(&mut stored.backup)),
+            backups: Backups::restored(take(&mut stored.newest_backups)),
             archive_lag: ArchiveLag::default(),
             kernel: KernelState::restored(stored, rules, wall_ms)?,
         };
@@ -83,14 +87,14 @@ impl Cluster {
     pub(crate) fn publish_feature_requests(&mut self) {
         self.kernel.feature_requests = FeatureRequests {
             cordon: self.maintenance.cordon_request(),
-            restarting: self
+            restarting_instance: self
                 .upgrades
                 .last()
                 .and_then(|upgrade| upgrade.turn.clone()),
-            excused: self.upgrades.excused(),
+            restart_grace: self.upgrades.excused(),
             spares: self.spares.kept().to_vec(),
-            stalled: self.spares.stalled().cloned().collect(),
-            removed: self.retention.all().keys().cloned().collect(),
+            stalled_spares: self.spares.stalled().cloned().collect(),
+            removed_with_data: self.retention.all().keys().cloned().collect(),
         };
     }
 }

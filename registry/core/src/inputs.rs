@@ -39,27 +39,27 @@ use crate::{
     },
     kernel::{
         handlers::{
-            announce::{Announced, Announcer},
+            announce::{Announcer, LastAnnouncement},
             halts,
-            healing::{Healing, Progress},
-            instances::Instances,
-            inventory::Sightings,
-            records::Records,
+            healing::{LoggedRecoveryProgress, RecoveryHandler},
+            instances::InstanceHandler,
+            inventory::ListingMemory,
+            records::EpochRecordHandler,
             registrar::Registrar,
-            streams::Streams,
+            streams::ControlStreamHandler,
         },
         observe::fences,
         recovery::Recovery,
         settings::CoreSettings,
         state::KernelState,
     },
-    operator::Operator,
+    operator::OperatorHandler,
     planning,
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, Moment, Outcome, Output},
-        plan::{Plan, Waiting},
-        stored::{StartRecord, Stored, StoredTarget, Write},
+        effect::{Effect, Moment, Outcome, TurnOutput},
+        plan::{Plan, PlanWaitReason},
+        stored::{StartRecord, StoreContents, StoreWrite, StoredTarget},
     },
 };
 
@@ -78,7 +78,7 @@ pub struct Core {
     next_number: u64,
     /// Number of the next control stream.
     next_stream: u64,
-    sightings: Sightings,
+    sightings: ListingMemory,
     /// Fault of the runtime, if there is one.
     runtime_fault: Option<Notice>,
     /// Why the authority's signer is unavailable, if it is.
@@ -88,12 +88,12 @@ pub struct Core {
     /// Volumes that the runtime failed to expand, with its reasons.
     unexpanded: Vec<(NodeId, Notice)>,
     reports: ShellReports,
-    announced: Announced,
+    announced: LastAnnouncement,
     monitor: Monitor,
     /// Reasons for waiting in the last plan.
-    waiting: Vec<Waiting>,
+    waiting: Vec<PlanWaitReason>,
     /// Progress of a recovery that was logged last.
-    logged: Option<Progress>,
+    logged: Option<LoggedRecoveryProgress>,
 }
 
 impl Core {
@@ -102,40 +102,41 @@ impl Core {
     /// # Errors
     /// When the stored genesis is invalid.
     pub fn open(
-        mut stored: Stored,
+        mut stored: StoreContents,
         settings: CoreSettings,
         fresh: StartId,
         at: Moment,
     ) -> Result<Outcome<Self>, GenesisError> {
         let start = stored.next_start(fresh, at.wall_ms);
         stored.starts.insert(start.start(), start.clone());
-        let mut effects = vec![Effect::Persist(Write::Start(start.clone()))];
+        let mut effects = vec![Effect::Persist(StoreWrite::Start(start.clone()))];
 
         // Fill in what a new store lacks.
         if stored.authority.is_none() {
             let key = settings.authority.public();
-            effects.push(Effect::Persist(Write::Authority(key)));
+            effects.push(Effect::Persist(StoreWrite::Authority(key)));
         }
         if stored.join_token.is_none() {
             let id = fresh.0;
             let token = TokenId::Issued(std::array::from_fn(|index| id[index]));
-            effects.push(Effect::Persist(Write::JoinToken(token.clone())));
+            effects.push(Effect::Persist(StoreWrite::JoinToken(token.clone())));
             stored.join_token = Some(token);
         }
-        if let Some(target) = &mut stored.target
+        if let Some(target) = &mut stored.validator_target
             && target.setting == StoredTarget::NEXT_SETTING
         {
             target.setting = settings.rules.target_nodes;
-            effects.push(Effect::Persist(Write::Target(*target)));
+            effects.push(Effect::Persist(StoreWrite::ValidatorTarget(*target)));
         }
 
         let recovery = Recovery::new(stored.recovery(), settings.rules.timings);
         let mut cluster = Cluster::restored(stored, &settings.rules, at.wall_ms)?;
-        cluster.kernel.founders = settings.genesis.validator_keys();
-        cluster.kernel.generation = Appointment::generation_of(settings.appointment.as_deref());
+        cluster.kernel.genesis_validator_keys = settings.genesis.validator_keys();
+        cluster.kernel.authority_generation =
+            Appointment::generation_of(settings.appointment.as_deref());
 
         let mut core = Self {
-            sightings: Sightings::new(&cluster.kernel),
+            sightings: ListingMemory::new(&cluster.kernel),
             monitor: Monitor::restored(&cluster.kernel, &[]),
             cluster,
             recovery,
@@ -148,7 +149,7 @@ impl Core {
             backup_bytes: 0,
             unexpanded: Vec::new(),
             reports: ShellReports::default(),
-            announced: Announced::default(),
+            announced: LastAnnouncement::default(),
             waiting: Vec::new(),
             logged: None,
         };
@@ -172,8 +173,8 @@ impl Core {
         self.monitor = Monitor::restored(&self.cluster.kernel, events);
         self.cluster
             .kernel
-            .progress
-            .recall(events, self.start.at_ms);
+            .chain_progress
+            .restore_from_events(events, self.start.at_ms);
     }
 
     /// Announces what changed through the passing of time.
@@ -263,7 +264,7 @@ impl Core {
 
     /// Returns this start of the registry, which takes the lease.
     pub fn registry_start(&self) -> Option<RegistryStart> {
-        self.recovery.memory().starts.last().copied()
+        self.recovery.durable().starts.last().copied()
     }
 
     /// Handles one input, then announces what changed. The turn fixes the order of the effects, and
@@ -271,9 +272,9 @@ impl Core {
     fn turn<T>(
         &mut self,
         at: Moment,
-        handle: impl FnOnce(&mut Self, &mut Output) -> T,
+        handle: impl FnOnce(&mut Self, &mut TurnOutput) -> T,
     ) -> Outcome<T> {
-        let mut out = Output::new(at, self.next_number);
+        let mut out = TurnOutput::new(at, self.next_number);
         self.cluster.maintenance.expire(&mut out);
 
         // The kernel reads a copy of the features' claims. Both the expiry above and the input can
@@ -290,7 +291,7 @@ impl Core {
     }
 
     /// Announces what an input or the passing of time has changed, and schedules the next wake-up.
-    fn review(&mut self, out: &mut Output) {
+    fn review(&mut self, out: &mut TurnOutput) {
         let now = out.at.now;
 
         // Before the genesis an archive has nothing to lag behind.
@@ -306,7 +307,7 @@ impl Core {
             out.event(&ClusterEvent::Observers(event));
             out.push(Effect::Replan);
         }
-        self.announcer(out).schedule(&verdicts);
+        self.announcer(out).schedule_wake_up(&verdicts);
 
         halts::review(&mut self.cluster.kernel, out);
         self.monitor.review(&self.cluster.kernel, &verdicts, out);
@@ -318,7 +319,7 @@ impl Core {
         let start = self.start.counter;
         let nodes = state.nodes.all().len();
 
-        match (state.membership.chain(), state.membership.foreign()) {
+        match (state.membership.chain(), state.membership.foreign_genesis()) {
             (Some(chain), _) => ClusterEvent::Started {
                 start,
                 chain_id: chain.document.chain().id,
@@ -345,15 +346,15 @@ impl Core {
         planning::plan(&mut self.cluster, now, fence)
     }
 
-    fn announcer<'a>(&'a mut self, out: &'a mut Output) -> Announcer<'a> {
+    fn announcer<'a>(&'a mut self, out: &'a mut TurnOutput) -> Announcer<'a> {
         Announcer {
             state: &mut self.cluster.kernel,
-            last: &mut self.announced,
+            last_announced: &mut self.announced,
             out,
         }
     }
 
-    fn registrar<'a>(&'a mut self, out: &'a mut Output) -> Registrar<'a> {
+    fn registrar<'a>(&'a mut self, out: &'a mut TurnOutput) -> Registrar<'a> {
         Registrar {
             state: &mut self.cluster.kernel,
             settings: &self.settings,
@@ -361,49 +362,49 @@ impl Core {
         }
     }
 
-    fn instances<'a>(&'a mut self, out: &'a mut Output) -> Instances<'a> {
-        Instances {
+    fn instances<'a>(&'a mut self, out: &'a mut TurnOutput) -> InstanceHandler<'a> {
+        InstanceHandler {
             state: &mut self.cluster.kernel,
             out,
         }
     }
 
-    fn records<'a>(&'a mut self, out: &'a mut Output) -> Records<'a> {
-        Records {
+    fn records<'a>(&'a mut self, out: &'a mut TurnOutput) -> EpochRecordHandler<'a> {
+        EpochRecordHandler {
             state: &mut self.cluster.kernel,
             settings: &self.settings,
             out,
         }
     }
 
-    fn healing<'a>(&'a mut self, out: &'a mut Output) -> Healing<'a> {
-        Healing {
+    fn healing<'a>(&'a mut self, out: &'a mut TurnOutput) -> RecoveryHandler<'a> {
+        RecoveryHandler {
             state: &mut self.cluster.kernel,
             recovery: &mut self.recovery,
-            runtime_answers: self.runtime_fault.is_none(),
-            logged: &mut self.logged,
+            is_runtime_responding: self.runtime_fault.is_none(),
+            last_logged: &mut self.logged,
             settings: &self.settings,
             out,
         }
     }
 
-    fn operator<'a>(&'a mut self, out: &'a mut Output) -> Operator<'a> {
-        Operator {
+    fn operator<'a>(&'a mut self, out: &'a mut TurnOutput) -> OperatorHandler<'a> {
+        OperatorHandler {
             cluster: &mut self.cluster,
             recovery: &self.recovery,
             out,
         }
     }
 
-    fn upgrader<'a>(&'a mut self, out: &'a mut Output) -> Upgrader<'a> {
+    fn upgrader<'a>(&'a mut self, out: &'a mut TurnOutput) -> Upgrader<'a> {
         Upgrader {
             cluster: &mut self.cluster,
             out,
         }
     }
 
-    fn streams<'a>(&'a mut self, out: &'a mut Output) -> Streams<'a> {
-        Streams {
+    fn streams<'a>(&'a mut self, out: &'a mut TurnOutput) -> ControlStreamHandler<'a> {
+        ControlStreamHandler {
             state: &mut self.cluster.kernel,
             recovery: &self.recovery,
             settings: &self.settings,

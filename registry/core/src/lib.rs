@@ -98,18 +98,18 @@ pub use self::{
     },
     kernel::{
         handlers::{
-            healing::ReportAnswer,
-            streams::{ControlStream, Sent},
+            healing::FailureReportAnswer,
+            streams::{ControlStream, SentDirectives},
         },
         observe::{access::check_access, forming::GenesisWait},
         settings::{AuthoritySigner, CoreSettings},
     },
     types::{
-        call::{CallError, Signed},
+        call::{CallError, VerifiedCaller},
         cluster_event,
-        effect::{Count, Effect, Moment, Outcome},
+        effect::{Effect, MetricEvent, Moment, Outcome},
         instance, plan, reason,
-        rules::Rules,
+        rules::ClusterRules,
         stored,
         timings::Timings,
     },
@@ -119,10 +119,10 @@ pub use self::{
 pub const MAX_NODES_KNOWN: usize = 1_024;
 /// Limit on the admitted nodes that are not eligible as validators, so that they cannot crowd out
 /// those that are. A node that was removed no longer counts.
-pub const MAX_STRANGERS: usize = MAX_NODES_KNOWN / 4;
+pub const MAX_INELIGIBLE_NODES: usize = MAX_NODES_KNOWN / 4;
 /// Limit on how far the number in a requested label may exceed the highest number so far. Numbers
 /// are never reused, so one request could otherwise use them all up.
-pub const MAX_NUMBER_STEP: u64 = 100;
+pub const MAX_NODE_NUMBER_JUMP: u64 = 100;
 /// Largest number in a label `node<number>`.
 pub const MAX_NODE_NUMBER: u64 = 1_000_000;
 /// Limit on the libp2p addresses of one node.

@@ -21,7 +21,7 @@ use crate::{
     kernel::{
         fleet::{
             START_GRACE,
-            lifecycle::{Managed, Starter},
+            lifecycle::{ManagedNode, StartResponsibility},
         },
         observe::{access, fences, snapshot},
         planner,
@@ -31,26 +31,26 @@ use crate::{
     types::{
         call::CallError,
         cluster_event::ClusterEvent,
-        effect::{Effect, Output},
+        effect::{Effect, TurnOutput},
         instance::Instance,
-        node::{Leaving, NodeRecord},
+        node::{DepartureKind, NodeRecord},
         owner_refusal::OwnerRefusal,
-        plan::{Action, Plan},
+        plan::{Plan, PlanAction},
         reason::Fence,
         refusal::CallRefusal,
-        rights::Standing,
+        rights::SeatApproval,
         stored::StoredTarget,
     },
 };
 
 /// Handles one call of an operator.
-pub(crate) struct Operator<'a> {
+pub(crate) struct OperatorHandler<'a> {
     pub(crate) cluster: &'a mut Cluster,
     pub(crate) recovery: &'a Recovery,
-    pub(crate) out: &'a mut Output,
+    pub(crate) out: &'a mut TurnOutput,
 }
 
-impl Operator<'_> {
+impl OperatorHandler<'_> {
     fn plan(&mut self) -> Plan {
         let now = self.out.at.now;
         let fence = fences::fence(&self.cluster.kernel, self.recovery, now);
@@ -58,7 +58,7 @@ impl Operator<'_> {
     }
 
     /// Emits a decision as an event, wakes the reconciler, and returns the response to the call.
-    pub(crate) fn plan_response(&mut self, decision: &ClusterEvent) -> PlanResponse {
+    pub(crate) fn announce_decision(&mut self, decision: &ClusterEvent) -> PlanResponse {
         self.out.event(decision);
         self.out.push(Effect::Replan);
         self.build_response(decision)
@@ -66,7 +66,7 @@ impl Operator<'_> {
 
     /// Applies a decision about the maintenance of a zone. A decision without a reservation changes
     /// nothing, and is only reported to the caller.
-    pub(crate) fn maintain(&mut self, (event, reservation): Decided) -> PlanResponse {
+    pub(crate) fn apply_maintenance(&mut self, (event, reservation): Decided) -> PlanResponse {
         let decision = ClusterEvent::Maintenance(event);
         let Some(reservation) = reservation else {
             return self.build_response(&decision);
@@ -77,7 +77,7 @@ impl Operator<'_> {
 
         // The maintenance waits for heartbeats that are newer than this request, so ask for them.
         self.cluster.kernel.nodes.probe(self.out);
-        self.plan_response(&decision)
+        self.announce_decision(&decision)
     }
 
     /// Returns the response to a call: the decision, and the work in progress.
@@ -88,9 +88,9 @@ impl Operator<'_> {
             code: decision.code().to_owned(),
             data: decision.data(),
             message: decision.to_string(),
-            target_nodes: self.cluster.kernel.membership.target(),
+            target_nodes: self.cluster.kernel.membership.target_validators(),
             voting_nodes: chain.map_or(0, |chain| chain.validators.len()),
-            plan: plan.shown(),
+            plan: plan.status_notices(),
         }
     }
 
@@ -123,11 +123,11 @@ impl Operator<'_> {
         let failed = observed
             .seats
             .iter()
-            .filter(|seat| !seat.condition.votes())
+            .filter(|seat| !seat.condition.is_voting())
             .map(|seat| seat.member.node_id.clone())
             .collect();
 
-        Ok(self.plan_response(&ClusterEvent::Scaled {
+        Ok(self.announce_decision(&ClusterEvent::Scaled {
             have: current_validators,
             wanted: target,
             delay_s,
@@ -153,7 +153,7 @@ impl Operator<'_> {
         // The registry's settings may name a release whose upgrade has not started yet. Mark that
         // release as handled, or it would later replace the one that the operator has chosen.
         self.cluster.upgrades.declared.settle(self.out);
-        Ok(self.plan_response(&ClusterEvent::Upgrade(event)))
+        Ok(self.announce_decision(&ClusterEvent::Upgrade(event)))
     }
 
     /// Pauses, resumes or aborts the upgrade.
@@ -162,21 +162,21 @@ impl Operator<'_> {
         change: UpgradeChange,
     ) -> Result<PlanResponse, CallError> {
         let event = self.upgrader().change(change)?;
-        Ok(self.plan_response(&ClusterEvent::Upgrade(event)))
+        Ok(self.announce_decision(&ClusterEvent::Upgrade(event)))
     }
 
     /// Sets the minimum number of observers.
     pub(crate) fn scale_observers(&mut self, requested: usize) -> Result<PlanResponse, CallError> {
         let event = scaling::request_observers(self.cluster, requested, self.out)?;
-        Ok(self.plan_response(&ClusterEvent::Observers(event)))
+        Ok(self.announce_decision(&ClusterEvent::Observers(event)))
     }
 
     /// Marks a node to be drained or deleted. The reconciler then takes the node out of the
     /// validator set, if it has a seat, and stops it.
-    pub(crate) fn leave(
+    pub(crate) fn drain_or_delete(
         &mut self,
         label: &NodeId,
-        how: Leaving,
+        how: DepartureKind,
     ) -> Result<PlanResponse, CallError> {
         let now = self.out.at.now;
         let kernel = &self.cluster.kernel;
@@ -189,7 +189,7 @@ impl Operator<'_> {
         if kernel.membership.chain().is_none() {
             return Err(CallRefusal::StillForming.into());
         }
-        if let Err(lack) = planner::may_leave(&observed, label) {
+        if let Err(lack) = planner::check_departure(&observed, label) {
             let label = label.clone();
             return Err(CallRefusal::Quorum { label, lack }.into());
         }
@@ -199,10 +199,10 @@ impl Operator<'_> {
 
         // The mark `Delete` is what keeps a deleted or barred node out. Replacing it with `Drain`
         // would admit the node again.
-        let is_deleted =
-            node.record.leaving == Some(Leaving::Delete) && kernel.has_lost_admission(&node.record);
+        let is_deleted = node.record.leaving == Some(DepartureKind::Delete)
+            && kernel.has_lost_admission(&node.record);
         let departure = if is_deleted || access::is_barred(kernel, &key) {
-            Leaving::Delete
+            DepartureKind::Delete
         } else {
             how
         };
@@ -213,15 +213,17 @@ impl Operator<'_> {
         self.cluster.kernel.nodes.put(record, self.out);
 
         // A deleted node no longer counts in deciding how much history the chain should have.
-        if how == Leaving::Delete {
-            self.cluster.floor.release(|node| *node == key, self.out);
+        if how == DepartureKind::Delete {
+            self.cluster
+                .history_floor
+                .release(|node| *node == key, self.out);
         }
         self.out.push(Effect::NotifyStreams);
 
         // The response warns if historical state exists only on this node.
-        let verdicts = self.cluster.kernel.verdicts(now);
+        let verdicts = self.cluster.kernel.liveness_verdicts(now);
         let unique_state = handover::unique_state(&self.cluster.kernel, label, &verdicts);
-        Ok(self.plan_response(&ClusterEvent::Leaving {
+        Ok(self.announce_decision(&ClusterEvent::Leaving {
             node: label.clone(),
             how,
             votes: has_or_gets_seat,
@@ -231,7 +233,7 @@ impl Operator<'_> {
 
     /// Returns the managed node with this label, which need not have registered yet. Returns `None`
     /// for a registered node that the registry does not manage.
-    fn find_managed(&self, label: &NodeId) -> Result<Option<&Managed>, CallRefusal> {
+    fn find_managed(&self, label: &NodeId) -> Result<Option<&ManagedNode>, CallRefusal> {
         let kernel = &self.cluster.kernel;
         if let Some(node) = kernel.nodes.all().get(label) {
             return Ok(kernel.fleet.managed_of(&node.record));
@@ -250,8 +252,12 @@ impl Operator<'_> {
         let node = label.clone();
         let now = self.out.at.now;
 
-        let is_startable =
-            |managed: &&Managed| matches!(managed.starter(), Starter::Registry | Starter::Operator);
+        let is_startable = |managed: &&ManagedNode| {
+            matches!(
+                managed.start_responsibility(),
+                StartResponsibility::Registry | StartResponsibility::Operator
+            )
+        };
         let Some(managed) = self.find_managed(label)?.filter(is_startable) else {
             return Err(CallRefusal::NotStartable { node }.into());
         };
@@ -277,8 +283,8 @@ impl Operator<'_> {
         kernel.fleet.revive(&instance_label, self.out);
 
         // The operator may be starting several nodes one by one, so replace none for a moment.
-        kernel.fleet.hands_off(now, START_GRACE);
-        Ok(self.plan_response(&ClusterEvent::StartRequested { node }))
+        kernel.fleet.extend_grace_period(now, START_GRACE);
+        Ok(self.announce_decision(&ClusterEvent::StartRequested { node }))
     }
 
     /// Returns the reason why no node may be started at present, if there is one.
@@ -288,7 +294,7 @@ impl Operator<'_> {
         // A registry with a restored or adopted store must be able to start the validators, because
         // its takeover needs their answers. So of all fences only a lapsed lease applies to it.
         let fence = if kernel.provenance.is_unconfirmed() {
-            kernel.lapsed(now)
+            kernel.lease_fence(now)
         } else {
             fences::fence(kernel, self.recovery, now)
         };
@@ -309,20 +315,20 @@ impl Operator<'_> {
 
         let running = self
             .find_managed(label)?
-            .and_then(Managed::running_instance);
+            .and_then(ManagedNode::running_instance);
         let Some(instance) = running.cloned() else {
             return Err(CallRefusal::NotRunning { node }.into());
         };
 
-        let response = self.plan_response(&ClusterEvent::KillRequested { node });
+        let response = self.announce_decision(&ClusterEvent::KillRequested { node });
         Ok((response, instance))
     }
 
     /// Approves a node as a possible validator, or revokes its right to become one.
-    pub(crate) fn decide(
+    pub(crate) fn set_approval(
         &mut self,
         label: &NodeId,
-        approval: Standing,
+        approval: SeatApproval,
     ) -> Result<PlanResponse, CallError> {
         let kernel = &self.cluster.kernel;
         let Some(node) = kernel.nodes.all().get(label) else {
@@ -330,7 +336,7 @@ impl Operator<'_> {
             return Err(CallRefusal::NoSuchNode { node }.into());
         };
         let key = &node.record.public_key;
-        let approves = approval == Standing::Approved;
+        let approves = approval == SeatApproval::Approved;
 
         // An approval overrides neither a proof of equivocation nor a bar in a final record.
         if approves && kernel.conduct.equivocations().contains_key(key) {
@@ -342,7 +348,7 @@ impl Operator<'_> {
         }
 
         let has_or_gets_seat = kernel.membership.has_or_gets_seat(key);
-        if has_or_gets_seat && approval == Standing::Revoked {
+        if has_or_gets_seat && approval == SeatApproval::Revoked {
             let node = label.clone();
             return Err(CallRefusal::HasSeat { node }.into());
         }
@@ -359,7 +365,7 @@ impl Operator<'_> {
         }
 
         let record = NodeRecord {
-            standing: approval,
+            approval,
             leaving,
             ..node.record.clone()
         };
@@ -370,10 +376,10 @@ impl Operator<'_> {
 
         let node = label.clone();
         let decision = match approval {
-            Standing::Revoked => ClusterEvent::Revoked { node },
-            Standing::Approved | Standing::Undecided => ClusterEvent::Approved { node },
+            SeatApproval::Revoked => ClusterEvent::Revoked { node },
+            SeatApproval::Approved | SeatApproval::Undecided => ClusterEvent::Approved { node },
         };
-        Ok(self.plan_response(&decision))
+        Ok(self.announce_decision(&decision))
     }
 
     /// Checks that the operator can really mean the key in `record` when approving its label.
@@ -386,7 +392,7 @@ impl Operator<'_> {
         let node = record.label.clone();
 
         let node_state = kernel
-            .verdicts(self.out.at.now)
+            .liveness_verdicts(self.out.at.now)
             .get(&node)
             .map(|verdict| verdict.state);
         let is_running = matches!(
@@ -399,19 +405,19 @@ impl Operator<'_> {
 
         let newest_successor = kernel
             .nodes
-            .namesakes(record)
+            .successors_by_label(record)
             .max_by_key(|successor| successor.number);
         if let Some(successor) = newest_successor {
             return Err(CallRefusal::EarlierKey {
                 node,
-                now: successor.label.clone(),
+                new_label: successor.label.clone(),
             });
         }
 
         // Only a tombstone is left of a deleted node. But one that was also revoked is barred, and
         // must stay approvable, because an approval is how the operator lifts that bar.
-        let is_tombstone = node_state.is_none() && record.leaving == Some(Leaving::Delete);
-        if is_tombstone && record.standing != Standing::Revoked {
+        let is_tombstone = node_state.is_none() && record.leaving == Some(DepartureKind::Delete);
+        if is_tombstone && record.approval != SeatApproval::Revoked {
             return Err(CallRefusal::NoSuchNode { node });
         }
         Ok(())
@@ -424,7 +430,7 @@ impl Operator<'_> {
         self.cluster.retention.keep(released_data, self.out);
 
         let node = label.clone();
-        Ok(self.plan_response(&ClusterEvent::Data(DataStep::DataReleased { node })))
+        Ok(self.announce_decision(&ClusterEvent::Data(DataStep::DataReleased { node })))
     }
 
     /// Has the reconciler stop all managed nodes, and start none until the registry restarts.
@@ -438,7 +444,7 @@ impl Operator<'_> {
             .actions
             .into_iter()
             .filter_map(|action| match action {
-                Action::Stop(label) => Some(label),
+                PlanAction::Stop(label) => Some(label),
                 _ => None,
             })
             .collect();

@@ -29,48 +29,48 @@ use crate::{
     kernel::{
         observe::snapshot,
         planner::{
-            self, View,
-            desired::Desired,
-            observed::Observed,
+            self, PlanContext,
+            desired::DesiredCluster,
+            observed::ObservedCluster,
             permits::{Operation, Permits},
         },
     },
     types::{
-        plan::{Plan, Waiting},
-        reason::{Fence, Removal},
+        plan::{Plan, PlanWaitReason},
+        reason::{Fence, RemovalReason},
     },
 };
 
 /// The observed state from which a plan is made.
 #[derive(Clone, Debug)]
-pub(crate) struct Snapshot {
+pub(crate) struct PlanInput {
     /// Seats, candidates, instances and inhibitors, as the kernel observes them.
-    pub(crate) kernel: Observed,
+    pub(crate) kernel: ObservedCluster,
     /// Removed nodes whose data is still on disk.
-    pub(crate) kept: Vec<KeptInstance>,
+    pub(crate) retained_data: Vec<KeptInstance>,
     /// The observers that the registry has started, and their desired number.
     pub(crate) observers: ObserverFleet,
     /// The upgrade in progress.
     pub(crate) rollout: Option<Rollout>,
     /// What limits the addition of spares.
-    pub(crate) spares: SpareLimits,
+    pub(crate) spare_limits: SpareLimits,
 }
 
 /// Returns what the kernel and the features observe.
-pub(crate) fn observe(cluster: &Cluster, now: Now, fence: Option<Fence>) -> Snapshot {
+pub(crate) fn observe(cluster: &Cluster, now: Now, fence: Option<Fence>) -> PlanInput {
     let mut kernel = snapshot::observe(&cluster.kernel, now, fence);
-    let verdicts = cluster.kernel.verdicts(now);
+    let verdicts = cluster.kernel.liveness_verdicts(now);
 
     // A node that the operator has removed is not stopped while other nodes still fetch its blocks
     // or its pending transactions.
     let is_needed = |label: &mut NodeId| history::is_needed(&cluster.kernel, label, &verdicts);
-    kernel.serving = kernel.dismissed.extract_if(.., is_needed).collect();
+    kernel.nodes_serving_history = kernel.dismissed_nodes.extract_if(.., is_needed).collect();
 
-    Snapshot {
-        kept: expiry::kept_places(cluster, &verdicts, now),
+    PlanInput {
+        retained_data: expiry::kept_places(cluster, &verdicts, now),
         observers: load::observers(cluster, &verdicts),
         rollout: rollout::rollout(cluster, now),
-        spares: spare_reports::limits(cluster, &kernel.seats, &verdicts, now),
+        spare_limits: spare_reports::limits(cluster, &kernel.seats, &verdicts, now),
         kernel,
     }
 }
@@ -90,9 +90,9 @@ pub(crate) fn plan(cluster: &mut Cluster, now: Now, fence: Option<Fence>) -> Pla
     // the plan would remove that spare because of the outdated snapshot.
     let shows_stalled_spare = input
         .kernel
-        .places
+        .instances
         .iter()
-        .any(|instance| instance.useless == Some(Removal::Stalled));
+        .any(|instance| instance.removal_reason == Some(RemovalReason::Stalled));
     if shows_stalled_spare {
         input = observe(cluster, now, fence);
     }
@@ -103,12 +103,17 @@ pub(crate) fn plan(cluster: &mut Cluster, now: Now, fence: Option<Fence>) -> Pla
 
 /// Records which nodes are surplus, and notes in `observed` since when each has been. The planner
 /// needs that time, because it removes a surplus node only after a grace period.
-fn track_surplus(cluster: &mut Cluster, desired: &Desired, observed: &mut Observed, now: Now) {
-    let mut surplus = planner::surplus(desired, observed);
+fn track_surplus(
+    cluster: &mut Cluster,
+    desired: &DesiredCluster,
+    observed: &mut ObservedCluster,
+    now: Now,
+) {
+    let mut surplus = planner::surplus_candidates(desired, observed);
 
     // The kernel does not know that a feature may still need a node: as a source of blocks or
     // pending transactions, or to take its seat back after a maintenance.
-    let verdicts = cluster.kernel.verdicts(now);
+    let verdicts = cluster.kernel.liveness_verdicts(now);
     surplus.retain(|label| {
         !history::is_needed(&cluster.kernel, label, &verdicts)
             && !cluster.maintenance.expects_back(label)
@@ -122,23 +127,23 @@ fn track_surplus(cluster: &mut Cluster, desired: &Desired, observed: &mut Observ
 }
 
 /// Returns the plan, as a pure function of the desired and the observed state.
-pub(crate) fn decide(desired: &Desired, input: &Snapshot, now: Now) -> Plan {
+pub(crate) fn decide(desired: &DesiredCluster, input: &PlanInput, now: Now) -> Plan {
     let observed = &input.kernel;
     let rollout = input.rollout.as_ref();
     let permits = &Permits::of(desired, observed, now);
-    let view = View {
+    let view = PlanContext {
         desired,
         observed,
         permits,
-        restart: rollout.and_then(Rollout::restart),
+        planned_restart: rollout.and_then(Rollout::restart),
         now,
     };
 
     let mut plan = Plan::default();
-    if desired.shutdown {
+    if desired.is_shut_down {
         planner::shut_down(observed, &mut plan);
     } else if let Some(fence) = permits.fence() {
-        plan.waiting.push(Waiting::Fenced(fence.clone()));
+        plan.waiting.push(PlanWaitReason::Fenced(fence.clone()));
 
         // If the validators' release crashes at startup, no heartbeats arrive, and the registry
         // concludes that it is cut off. An upgrade must still be able to replace that release.
@@ -147,20 +152,20 @@ pub(crate) fn decide(desired: &Desired, input: &Snapshot, now: Now) -> Plan {
         }
 
         // Some fences allow nodes to be restarted with their data. The permits decide that.
-        planner::start_down(view, &mut plan);
-    } else if let Some(formation) = &observed.forming {
-        planner::form(view, formation, &mut plan);
+        planner::start_missing_instances(view, &mut plan);
+    } else if let Some(formation) = &observed.genesis_formation {
+        planner::form_genesis(view, formation, &mut plan);
     } else {
         // Actions are performed in the order of the plan, so repairs come before routine work.
         turns::revive(rollout, &mut plan);
         planner::heal(view, &mut plan);
         evacuation::evacuate(view, &mut plan);
-        spares::maintain(view, input.spares, &mut plan);
+        spares::maintain(view, input.spare_limits, &mut plan);
 
-        if view.may(Operation::Remove, &mut plan) {
-            planner::remove_useless(view, &mut plan);
-            expiry::plan(&input.kept, now, &mut plan);
-            planner::remove_surplus(view, &mut plan);
+        if view.check_permit(Operation::Remove, &mut plan) {
+            planner::remove_unwanted_instances(view, &mut plan);
+            expiry::plan(&input.retained_data, now, &mut plan);
+            planner::remove_surplus_candidates(view, &mut plan);
         }
 
         observers::scale(view, &input.observers, &mut plan);

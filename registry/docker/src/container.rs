@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use axolotl_common::{NodeId, registry_api::RuntimeInfo};
 use axolotl_registry_core::instance::{
-    Crash, Exit, Instance, InstanceOrigin, ListedInstance, Machine,
+    CrashCause, Instance, InstanceExit, InstanceOrigin, ListedInstance, Machine,
 };
 use bollard::models::{ContainerSummary, ContainerSummaryStateEnum as State, PortSummary};
 
@@ -84,7 +84,7 @@ impl<'a> Labels<'a> {
     pub(super) fn origin(&self) -> InstanceOrigin {
         match self.labels.get(STORE).is_some_and(|id| id == self.store) {
             true => InstanceOrigin::Registry,
-            false => InstanceOrigin::Given,
+            false => InstanceOrigin::External,
         }
     }
 
@@ -163,11 +163,11 @@ impl Container {
     }
 
     /// Returns the container as it was found; `seen` is its end, where one was observed.
-    pub(super) fn found(&self, seen: Option<&Exit>) -> ListedInstance {
+    pub(super) fn found(&self, seen: Option<&InstanceExit>) -> ListedInstance {
         let unseen = || {
-            Exit::Crash(match self.life {
-                Life::Made => Crash::NeverStarted,
-                _ => Crash::WhileAway {
+            InstanceExit::Crash(match self.life {
+                Life::Made => CrashCause::NeverStarted,
+                _ => CrashCause::ExitedUnmonitored {
                     status: self.status.clone(),
                 },
             })
@@ -234,7 +234,7 @@ mod tests {
             id: format!("{node}-{created}"),
             name: node.to_owned(),
             node: node.parse().unwrap(),
-            origin: InstanceOrigin::Given,
+            origin: InstanceOrigin::External,
             life,
             image_id: String::new(),
             original: None,
@@ -269,10 +269,18 @@ mod tests {
         let ended = container("node1", Life::Ended, 1);
         let found = ended.found(None).ended;
         let status = "Exited (0)".to_owned();
-        assert_eq!(found, Some(Exit::Crash(Crash::WhileAway { status })));
-        assert_eq!(ended.found(Some(&Exit::Clean)).ended, Some(Exit::Clean));
+        assert_eq!(
+            found,
+            Some(InstanceExit::Crash(CrashCause::ExitedUnmonitored {
+                status
+            }))
+        );
+        assert_eq!(
+            ended.found(Some(&InstanceExit::Clean)).ended,
+            Some(InstanceExit::Clean)
+        );
         let runs = container("node1", Life::Runs, 1);
-        assert_eq!(runs.found(Some(&Exit::Clean)).ended, None);
+        assert_eq!(runs.found(Some(&InstanceExit::Clean)).ended, None);
     }
 
     #[test]

@@ -50,7 +50,7 @@ impl Inner {
         if let Some(running) = containers.iter().find(|c| c.life == Life::Runs) {
             return Ok(running.instance());
         }
-        if let Some(given) = newest(&containers, InstanceOrigin::Given) {
+        if let Some(given) = newest(&containers, InstanceOrigin::External) {
             let renewal = self.renew(&containers, given, spec.release.as_deref());
             // Boxed: it creates a container, as the rest of this function does.
             let id = Box::pin(renewal).await?;
@@ -118,7 +118,7 @@ impl Inner {
     async fn started(&self, node: &NodeId) -> Result<Instance, RuntimeFault> {
         let containers = self.containers(Some(node)).await?;
         match newest(&containers, InstanceOrigin::Registry)
-            .or_else(|| newest(&containers, InstanceOrigin::Given))
+            .or_else(|| newest(&containers, InstanceOrigin::External))
         {
             // A container that has ended by now was started nevertheless; its end is reported.
             Some(container) => Ok(container.instance()),

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use axolotl_common::{NodeId, registry_api::RuntimeInfo};
-use axolotl_registry_core::instance::{Crash, Exit, Instance, InstanceOrigin, ListedInstance};
+use axolotl_registry_core::instance::{
+    CrashCause, Instance, InstanceExit, InstanceOrigin, ListedInstance,
+};
 use axolotl_registry_runtime::{KEY_FILE, RuntimeFault};
 use bollard::{
     models::{ContainerCreateBody, HostConfig, Volume},
@@ -59,7 +61,7 @@ impl Inner {
                 machine: self.options.machine.clone(),
             },
             origin: InstanceOrigin::Registry,
-            ended: Some(Exit::Crash(Crash::Gone)),
+            ended: Some(InstanceExit::Crash(CrashCause::Gone)),
         });
         Ok(found.collect())
     }

@@ -10,7 +10,7 @@ use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
 use axolotl_common::{NodeId, Zone};
 use axolotl_registry_core::instance::{
-    Capabilities, Exit, Instance, ListedInstance, Machine, RuntimeChange, SpawnSpec,
+    Instance, InstanceExit, ListedInstance, Machine, RuntimeCapabilities, RuntimeChange, SpawnSpec,
 };
 use axolotl_registry_runtime::{Attempt, ReaderSpec, Runtime, RuntimeError, RuntimeFault};
 use futures::future::{BoxFuture, FutureExt, join_all};
@@ -103,11 +103,11 @@ impl DockerEngines {
     async fn start(&self, spec: &SpawnSpec) -> Result<Instance, RuntimeError> {
         let attempt = || Attempt::Start(spec.node.clone());
         // Anywhere else the node would have neither its key nor its blocks.
-        let has_data = |engine: &&MachineEngine| match &spec.home {
+        let has_data = |engine: &&MachineEngine| match &spec.home_machine {
             Some(home) => engine.machine.name == home.name,
             None => engine.has_seen(&spec.node),
         };
-        match (self.engines.iter().find(has_data), &spec.home) {
+        match (self.engines.iter().find(has_data), &spec.home_machine) {
             (Some(engine), _) if engine.answers() => return engine.start(spec).await,
             (Some(engine), _) => return Err(attempt().failed(away(&engine.machine))),
             (None, Some(home)) => return Err(attempt().failed(away(home))),
@@ -298,7 +298,7 @@ impl MachineEngine {
             return;
         }
         self.seen.lock().unwanted.remove(token);
-        found.ended = Some(Exit::Clean);
+        found.ended = Some(InstanceExit::Clean);
     }
 
     /// Leaves a container alone whose engine does not answer.
@@ -319,8 +319,8 @@ impl Runtime for DockerEngines {
         "docker"
     }
 
-    fn capabilities(&self) -> Capabilities {
-        Capabilities {
+    fn capabilities(&self) -> RuntimeCapabilities {
+        RuntimeCapabilities {
             starts_nodes: true,
             // No compose file spans several machines.
             makes_genesis_nodes: true,

@@ -39,7 +39,8 @@ use std::{
 
 use axolotl_common::{NodeId, tokens::TokenKey};
 use axolotl_registry_core::instance::{
-    Capabilities, Instance, InstanceOrigin, ListedInstance, Machine, RuntimeChange, SpawnSpec,
+    Instance, InstanceOrigin, ListedInstance, Machine, RuntimeCapabilities, RuntimeChange,
+    SpawnSpec,
 };
 use axolotl_registry_runtime::{
     Attempt, NodeFile, ReaderSpec, Runtime, RuntimeError, RuntimeFault, disk, retries::Retries,
@@ -312,8 +313,8 @@ impl Runtime for DockerRuntime {
         "docker"
     }
 
-    fn capabilities(&self) -> Capabilities {
-        Capabilities {
+    fn capabilities(&self) -> RuntimeCapabilities {
+        RuntimeCapabilities {
             starts_nodes: true,
             makes_genesis_nodes: false,
         }

@@ -3,10 +3,10 @@
 //!
 //! | events | means |
 //! |---|---|
-//! | `die` alone, exit code 0 | it ended in order by itself: [`Exit::Clean`] |
+//! | `die` alone, exit code 0 | it ended in order by itself: [`InstanceExit::Clean`] |
 //! | `die` alone | crash |
-//! | `kill` (a signal that ends a node), `die` | `docker kill` by somebody: [`Exit::Clean`] |
-//! | `kill` 15, \[`kill` 9\], `die`, `stop` | `docker stop` by somebody: [`Exit::Clean`] |
+//! | `kill` (a signal that ends a node), `die` | `docker kill` by somebody: [`InstanceExit::Clean`] |
+//! | `kill` 15, \[`kill` 9\], `die`, `stop` | `docker stop` by somebody: [`InstanceExit::Clean`] |
 //! | the same, `start` | `docker restart` |
 //! | `destroy` | removed, unless the registry is recreating the container |
 
@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use axolotl_registry_core::instance::{Crash, Exit};
+use axolotl_registry_core::instance::{CrashCause, InstanceExit};
 use axolotl_registry_runtime::crash_of;
 
 /// Most containers that are remembered; the first by id is forgotten for a new one.
@@ -33,7 +33,7 @@ pub(super) const ACTIONS: [&str; 6] = ["start", "kill", "oom", "die", "stop", "d
 pub(super) enum Seen {
     Started,
     Signalled,
-    Ended(Exit),
+    Ended(InstanceExit),
     Removed,
 }
 
@@ -47,12 +47,12 @@ pub(super) struct Lives {
     crashing: BTreeSet<String>,
     /// Containers that the registry removes in order to recreate them.
     superseded: BTreeSet<String>,
-    ends: BTreeMap<String, Exit>,
+    ends: BTreeMap<String, InstanceExit>,
 }
 
 impl Lives {
     /// Returns how a container that does not run ended, if its end was observed.
-    pub(super) fn end(&self, id: &str) -> Option<&Exit> {
+    pub(super) fn end(&self, id: &str) -> Option<&InstanceExit> {
         self.ends.get(id)
     }
 
@@ -98,10 +98,12 @@ impl Lives {
                 let deliberate = killed.is_some_and(|then| at.saturating_sub(then) <= recent)
                     && !self.crashing.remove(id);
                 let exit = match attribute("exitCode") {
-                    Some("0") => Exit::Clean,
-                    _ if deliberate => Exit::Clean,
-                    _ if self.out_of_memory.remove(id) => Exit::Crash(Crash::OutOfMemory),
-                    code => Exit::Crash(describe(code)),
+                    Some("0") => InstanceExit::Clean,
+                    _ if deliberate => InstanceExit::Clean,
+                    _ if self.out_of_memory.remove(id) => {
+                        InstanceExit::Crash(CrashCause::OutOfMemory)
+                    }
+                    code => InstanceExit::Crash(describe(code)),
                 };
                 bound(&mut self.ends, id);
                 self.ends.insert(id.to_owned(), exit.clone());
@@ -138,13 +140,13 @@ fn bound<T>(map: &mut BTreeMap<String, T>, id: &str) {
     }
 }
 
-fn describe(code: Option<&str>) -> Crash {
+fn describe(code: Option<&str>) -> CrashCause {
     match code.and_then(|code| code.parse::<u8>().ok()) {
-        Some(code @ 129..=192) => Crash::Signal {
+        Some(code @ 129..=192) => CrashCause::Signal {
             signal: i32::from(code) - 128,
         },
         Some(code) => crash_of(code.into()),
-        None => Crash::Unseen,
+        None => CrashCause::ExitStatusUnknown,
     }
 }
 
@@ -170,17 +172,17 @@ mod tests {
     }
 
     fn signal(signal: i32) -> Seen {
-        Seen::Ended(Exit::Crash(Crash::Signal { signal }))
+        Seen::Ended(InstanceExit::Crash(CrashCause::Signal { signal }))
     }
 
     fn exit_code(status: i32) -> Seen {
-        Seen::Ended(Exit::Crash(Crash::ExitCode { status }))
+        Seen::Ended(InstanceExit::Crash(CrashCause::ExitCode { status }))
     }
 
     #[test]
     fn crash_stop_and_kill_are_distinguished() {
         use Seen::{Ended, Removed, Signalled, Started};
-        let clean = Ended(Exit::Clean);
+        let clean = Ended(InstanceExit::Clean);
         let cases = [
             (vec![(1, "die", "137")], vec![signal(9)]),
             (vec![(1, "die", "1")], vec![exit_code(1)]),
@@ -221,7 +223,7 @@ mod tests {
             ),
             (
                 vec![(1, "oom", ""), (1, "die", "137")],
-                vec![Ended(Exit::Crash(Crash::OutOfMemory))],
+                vec![Ended(InstanceExit::Crash(CrashCause::OutOfMemory))],
             ),
             (
                 vec![(1, "kill", "9"), (1, "die", "137"), (1, "destroy", "")],
@@ -245,8 +247,8 @@ mod tests {
             lives.take("a", "kill", &attributes("signal", "9"), 1);
             let seen = lives.take("a", "die", &attributes("exitCode", "137"), 2);
             let expected = match crashes {
-                true => Exit::Crash(Crash::Signal { signal: 9 }),
-                false => Exit::Clean,
+                true => InstanceExit::Crash(CrashCause::Signal { signal: 9 }),
+                false => InstanceExit::Clean,
             };
             assert_eq!(seen, Some(Seen::Ended(expected)));
             lives.take("a", "start", &HashMap::new(), 3);
@@ -272,7 +274,7 @@ mod tests {
         let none = HashMap::new();
         let code = HashMap::from([("exitCode".to_owned(), "3".to_owned())]);
         lives.take("c", "die", &code, 0);
-        let crash = Exit::Crash(Crash::ExitCode { status: 3 });
+        let crash = InstanceExit::Crash(CrashCause::ExitCode { status: 3 });
         assert_eq!(lives.end("c"), Some(&crash));
         lives.take("c", "start", &none, 1);
         assert_eq!(lives.end("c"), None);

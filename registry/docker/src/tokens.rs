@@ -75,7 +75,7 @@ impl Inner {
     pub(super) async fn hand_tokens(&self, containers: &[Container]) {
         for container in containers {
             let is_due = container.life == Life::Runs
-                && container.origin == InstanceOrigin::Given
+                && container.origin == InstanceOrigin::External
                 && !self.served.lock().contains(&container.id);
             if is_due {
                 self.try_hand_token(container).await;

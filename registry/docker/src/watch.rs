@@ -154,7 +154,7 @@ impl Watcher {
                     looked = true;
                     self.pause = FIRST_PAUSE;
                     self.inner.is_broken.store(false, Ordering::Relaxed);
-                    self.tell(RuntimeChange::Look).await;
+                    self.tell(RuntimeChange::Relist).await;
                 }
                 _ = probe.tick() => self.probe().await?,
             }
@@ -226,7 +226,7 @@ impl Watcher {
         let containers = self.inner.containers(None).await.ok()?;
         let container = containers.into_iter().find(|c| c.id == id)?;
         // What the registry starts has its token already.
-        if container.origin == InstanceOrigin::Given {
+        if container.origin == InstanceOrigin::External {
             self.inner.try_hand_token(&container).await;
         }
         // For one that has ended again, the start is reported first.

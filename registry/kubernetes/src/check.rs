@@ -138,8 +138,8 @@ pub(super) async fn try_node(
         leader: true,
         observer: false,
         archive: false,
-        home: None,
-        reserved: None,
+        home_machine: None,
+        reserved_zone: None,
         zones: Vec::new(),
         release: release.map(str::to_owned),
     };

@@ -7,7 +7,7 @@ use std::{
 };
 
 use axolotl_common::NodeId;
-use axolotl_registry_core::kernel::membership::disruption::Budget;
+use axolotl_registry_core::kernel::membership::disruption::DisruptionBudget;
 use axolotl_registry_runtime::RuntimeFault;
 use futures::future::{BoxFuture, FutureExt};
 use tokio::time::Instant;
@@ -43,7 +43,7 @@ impl PodBudget {
     /// Writes budget and roles where they changed; returns the instances whose pods count as validators now.
     pub fn apply<'a>(
         &'a mut self,
-        wanted: &'a Budget,
+        wanted: &'a DisruptionBudget,
     ) -> BoxFuture<'a, Result<BTreeSet<NodeId>, RuntimeFault>> {
         async move {
             let applied = self.inner.apply(wanted, &mut self.written).await;
@@ -59,7 +59,7 @@ impl Inner {
     /// the budget that the API server took last, and when.
     async fn apply(
         &self,
-        wanted: &Budget,
+        wanted: &DisruptionBudget,
         written: &mut Option<(usize, Instant)>,
     ) -> Result<BTreeSet<NodeId>, ClusterError> {
         let min_available = wanted.min_available;
@@ -77,7 +77,7 @@ impl Inner {
         let all = named
             .iter()
             .map(|(name, node, role)| (name.as_str(), node, *role));
-        let due = due_roles(all, &wanted.validators, &wanted.others);
+        let due = due_roles(all, &wanted.validators, &wanted.non_validators);
         for (pod, new) in &due {
             let change = role(*new, Some(wanted.epoch.0));
             match self.cluster.patch(PODS, pod, &change).await {

@@ -45,8 +45,8 @@ use std::{
 use axolotl_common::{NodeId, Zone, registry_api::RuntimeInfo, tokens::TokenKey};
 use axolotl_registry_core::features::upgrades::setting::ReleaseSetting;
 use axolotl_registry_core::{
-    instance::{Capabilities, Instance, ListedInstance, RuntimeChange, SpawnSpec},
-    types::disks::ShortVolume,
+    instance::{Instance, ListedInstance, RuntimeCapabilities, RuntimeChange, SpawnSpec},
+    types::disks::VolumeToExpand,
 };
 use axolotl_registry_runtime::{
     Attempt, NodeFile, ReaderSpec, Runtime, RuntimeError, RuntimeFault,
@@ -316,11 +316,11 @@ impl Inner {
         // A volume may be tied to its machine, and a pod that avoids that would never start.
         if !is_placed(&claim) {
             let others: Vec<Pod> = self.pods.lock().values().cloned().collect();
-            let reserved = self.hosts_named(spec.reserved.as_ref());
+            let reserved = self.hosts_named(spec.reserved_zone.as_ref());
             let mut avoided = machines::unreachable(&others).await;
             avoided.extend(reserved.iter().map(String::as_str));
             pod = avoiding(pod, &avoided);
-            pod = objects::outside(pod, spec.reserved.as_ref());
+            pod = objects::outside(pod, spec.reserved_zone.as_ref());
         }
         self.write_token(node, owner).await?;
         let made = self.cluster.create(PODS, &pod).await?;
@@ -458,8 +458,8 @@ impl Runtime for KubernetesRuntime {
         "kubernetes"
     }
 
-    fn capabilities(&self) -> Capabilities {
-        Capabilities {
+    fn capabilities(&self) -> RuntimeCapabilities {
+        RuntimeCapabilities {
             starts_nodes: true,
             makes_genesis_nodes: true,
         }
@@ -532,7 +532,7 @@ impl Runtime for KubernetesRuntime {
 
     fn expand<'a>(
         &'a self,
-        volume: &'a ShortVolume,
+        volume: &'a VolumeToExpand,
     ) -> BoxFuture<'a, Result<Option<u64>, RuntimeFault>> {
         volumes::expand(&self.inner.cluster, &self.inner.options, volume).boxed()
     }

@@ -22,7 +22,7 @@ use axolotl_common::{
     registry_api::{Notice, RuntimeInfo},
 };
 use axolotl_registry_core::instance::{
-    Crash, Exit, Instance, InstanceOrigin, ListedInstance, RuntimeChange,
+    CrashCause, Instance, InstanceExit, InstanceOrigin, ListedInstance, RuntimeChange,
 };
 use axolotl_registry_runtime::crash_of;
 use k8s_openapi::api::core::v1::{
@@ -52,12 +52,12 @@ pub(super) enum Process {
     Runs,
     /// It ended, and the kubelet starts it again.
     Restarts {
-        exit: Exit,
+        exit: InstanceExit,
         /// Whether the kubelet waits before that, or would start it with the same wrong settings.
         in_vain: bool,
     },
     /// It ended for good, or never ran.
-    Ended(Exit),
+    Ended(InstanceExit),
     /// The pod counts as ended, and the kubelet has not said that its process did.
     Unknown,
 }
@@ -69,11 +69,11 @@ impl Process {
     }
 
     /// Returns how the node ended; `None` while it runs.
-    pub(super) fn ended(&self) -> Option<Exit> {
+    pub(super) fn ended(&self) -> Option<InstanceExit> {
         match self {
             Self::Awaited | Self::Runs => None,
             Self::Restarts { exit, .. } | Self::Ended(exit) => Some(exit.clone()),
-            Self::Unknown => Some(Exit::Crash(Crash::Unseen)),
+            Self::Unknown => Some(InstanceExit::Crash(CrashCause::ExitStatusUnknown)),
         }
     }
 }
@@ -157,7 +157,7 @@ fn unstarted(pod: &Pod) -> Process {
         Some(code) if KUBELET_REASONS.contains(&code) || code.starts_with("OutOf") => {
             let message = status.and_then(|status| status.message.as_deref());
             let fault = start_fault("kubernetes_pod_rejected", pod, code, message);
-            Process::Ended(Exit::Crash(Crash::StartFailed { fault }))
+            Process::Ended(InstanceExit::Crash(CrashCause::StartFailed { fault }))
         }
         _ => Process::Unknown,
     }
@@ -181,7 +181,7 @@ pub(super) fn process(pod: &Pod) -> Process {
             // The status of a container may be late, or never come from a machine that is cut off.
             true if is_over(pod) => unstarted(pod),
             false if is_over(pod) || is_deleted(pod) => {
-                Process::Ended(Exit::Crash(Crash::NeverStarted))
+                Process::Ended(InstanceExit::Crash(CrashCause::NeverStarted))
             }
             _ => Process::Awaited,
         };
@@ -227,20 +227,22 @@ fn after(pod: &Pod, end: &ContainerStateTerminated, is_delayed: bool) -> Process
     }
 }
 
-fn exit(pod: &Pod, end: &ContainerStateTerminated) -> Exit {
+fn exit(pod: &Pod, end: &ContainerStateTerminated) -> InstanceExit {
     let crash = match (end.reason.as_deref(), end.exit_code) {
-        (Some("OOMKilled"), _) => Crash::OutOfMemory,
-        _ if is_deleted(pod) => Crash::Evicted,
+        (Some("OOMKilled"), _) => CrashCause::OutOfMemory,
+        _ if is_deleted(pod) => CrashCause::Evicted,
         // The machine was started again, and the kubelet knows nothing of its container.
-        (Some("ContainerStatusUnknown"), _) => Crash::Unseen,
+        (Some("ContainerStatusUnknown"), _) => CrashCause::ExitStatusUnknown,
         // A node that must not be restarted leaves a message (END_MESSAGE_FILE).
-        (_, 0) if end.message.as_ref().is_some_and(|text| !text.is_empty()) => return Exit::Clean,
+        (_, 0) if end.message.as_ref().is_some_and(|text| !text.is_empty()) => {
+            return InstanceExit::Clean;
+        }
         // SIGTERM: the machine shuts down or is short of resources. The pod's `reason` may come later, or never.
-        (_, 0) => Crash::Evicted,
-        (_, code @ 129..=192) => Crash::Signal { signal: code - 128 },
+        (_, 0) => CrashCause::Evicted,
+        (_, code @ 129..=192) => CrashCause::Signal { signal: code - 128 },
         (_, status) => crash_of(status),
     };
-    Exit::Crash(crash)
+    InstanceExit::Crash(crash)
 }
 
 /// Returns how often the process of a pod has ended.
@@ -271,7 +273,7 @@ pub(super) fn instance(pod: &Pod, node: NodeId) -> Instance {
 fn origin(store: Option<&str>, own: &str) -> InstanceOrigin {
     match store == Some(own) {
         true => InstanceOrigin::Registry,
-        false => InstanceOrigin::Given,
+        false => InstanceOrigin::External,
     }
 }
 
@@ -325,7 +327,7 @@ pub(super) fn instances(
             },
             // The chart creates the claim of a restored validator before there is a store.
             origin: origin(label(STORE).map(String::as_str).or(Some(store)), store),
-            ended: Some(Exit::Crash(Crash::Gone)),
+            ended: Some(InstanceExit::Crash(CrashCause::Gone)),
         });
     }
     all
@@ -343,7 +345,7 @@ pub(super) fn changes(before: Option<&Pod>, pod: &Pod, store: &str) -> Vec<Runti
         // Of several ends between two reports only the last one is known.
         let last = container(pod).and_then(|status| status.last_state.as_ref());
         let last = last.and_then(|last| last.terminated.as_ref());
-        let unseen = || Exit::Crash(Crash::Unseen);
+        let unseen = || InstanceExit::Crash(CrashCause::ExitStatusUnknown);
         let earlier = || last.map_or_else(unseen, |end| exit(pod, end));
         let exit = process(pod).ended().unwrap_or_else(earlier);
         let node = node.clone();
@@ -363,7 +365,7 @@ pub(super) fn gone(last: &Pod) -> Option<RuntimeChange> {
     (!is_known).then(|| RuntimeChange::Ended {
         token: instance(last, node.clone()).token,
         node,
-        exit: Exit::Crash(Crash::Evicted),
+        exit: InstanceExit::Crash(CrashCause::Evicted),
     })
 }
 

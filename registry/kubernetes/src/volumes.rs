@@ -4,7 +4,7 @@
 //! Whether the storage class allows that shows in the API server's answer: an account of one namespace cannot read classes.
 
 use axolotl_common::NodeId;
-use axolotl_registry_core::types::disks::ShortVolume;
+use axolotl_registry_core::types::disks::VolumeToExpand;
 use axolotl_registry_runtime::RuntimeFault;
 use k8s_openapi::{
     api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimCondition},
@@ -162,7 +162,7 @@ fn check_progress(claim: &PersistentVolumeClaim, now: Timestamp) -> Result<(), E
 pub(super) async fn expand(
     cluster: &Cluster,
     options: &KubernetesOptions,
-    volume: &ShortVolume,
+    volume: &VolumeToExpand,
 ) -> Result<Option<u64>, RuntimeFault> {
     let Some(limit) = options.storage_limit else {
         return Ok(None);
@@ -171,7 +171,7 @@ pub(super) async fn expand(
     let Some(claim) = cluster.claim(&name).await? else {
         return Ok(None);
     };
-    let Some(size) = next_size(&claim, volume.size, limit, now)? else {
+    let Some(size) = next_size(&claim, volume.size_bytes, limit, now)? else {
         return Ok(None);
     };
     // With the version, a late request cannot lower what somebody else has requested since.

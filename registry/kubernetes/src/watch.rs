@@ -64,7 +64,7 @@ async fn follow(
     *inner.pods.lock() = named.collect();
     let mut at = listed.metadata.resource_version;
     // What happened before the listing was not reported: the reconciler lists everything, too.
-    tell(changes, [RuntimeChange::Look]).await;
+    tell(changes, [RuntimeChange::Relist]).await;
     loop {
         *version = Some(at.clone());
         if let Err(error) = watch(inner, changes, &mut at).await {

@@ -16,8 +16,8 @@ use std::{
 use axolotl_common::{NodeId, registry_api::Notice};
 use axolotl_registry_core::{
     features::upgrades::setting::ReleaseSetting,
-    instance::{Capabilities, Instance, ListedInstance, RuntimeChange, SpawnSpec},
-    types::disks::ShortVolume,
+    instance::{Instance, ListedInstance, RuntimeCapabilities, RuntimeChange, SpawnSpec},
+    types::disks::VolumeToExpand,
 };
 use futures::future::{BoxFuture, FutureExt, ready};
 use strum::IntoStaticStr;
@@ -264,7 +264,7 @@ pub trait Runtime: Send + Sync {
     fn name(&self) -> &'static str;
 
     /// Returns the runtime's capabilities.
-    fn capabilities(&self) -> Capabilities;
+    fn capabilities(&self) -> RuntimeCapabilities;
 
     /// Starts an instance: a new one, or one that ended, with its data. After an error nothing runs. An
     /// instance that runs already is returned as it is.
@@ -296,7 +296,7 @@ pub trait Runtime: Send + Sync {
     /// size, bytes. A repeated or late call never shrinks a volume.
     fn expand<'a>(
         &'a self,
-        _volume: &'a ShortVolume,
+        _volume: &'a VolumeToExpand,
     ) -> BoxFuture<'a, Result<Option<u64>, RuntimeFault>> {
         ready(Ok(None)).boxed()
     }

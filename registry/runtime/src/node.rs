@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use axolotl_common::{Hash, NodeId, registry_api::Notice, tokens::Token};
-use axolotl_registry_core::instance::{Crash, SpawnSpec};
+use axolotl_registry_core::instance::{CrashCause, SpawnSpec};
 
 use crate::RuntimeFault;
 
@@ -94,11 +94,11 @@ pub fn node_settings(spec: &SpawnSpec, configured: &[(String, String)]) -> Vec<(
 }
 
 /// Interprets a node's non-zero exit code.
-pub fn crash_of(status: i32) -> Crash {
+pub fn crash_of(status: i32) -> CrashCause {
     match status {
-        EXIT_DISK_FULL => Crash::StartFailed {
+        EXIT_DISK_FULL => CrashCause::StartFailed {
             fault: Notice::new(RuntimeFault::DiskFull.code(), RuntimeFault::DiskFull),
         },
-        _ => Crash::ExitCode { status },
+        _ => CrashCause::ExitCode { status },
     }
 }

@@ -27,7 +27,7 @@ use axolotl_registry::{
 };
 use axolotl_registry_core::{
     AuthoritySigner,
-    stored::{StoredEpoch, StoredGenesis, Write},
+    stored::{StoreWrite, StoredEpoch, StoredGenesis},
     types::{
         node::NodeRecord,
         recovery_state::{BallotState, StoreProvenance},
@@ -276,7 +276,7 @@ fn adopt_by(
         replace(&appointment_path(data_dir), 0o644, &text)?;
     }
     if store.authority()?.is_none() {
-        store.write(&Write::Authority(key))?;
+        store.write(&StoreWrite::Authority(key))?;
     }
     let members = &document.axolotl().validators;
     let records: Vec<NodeRecord> = members
@@ -284,8 +284,8 @@ fn adopt_by(
         .zip(1..)
         .map(|(member, place)| NodeRecord::of_member(member, place))
         .collect();
-    store.write(&Write::Nodes(records))?;
-    store.write(&Write::Ledger(BallotState {
+    store.write(&StoreWrite::Nodes(records))?;
+    store.write(&StoreWrite::BallotState(BallotState {
         provenance: StoreProvenance::Adopted,
         ..BallotState::default()
     }))?;
@@ -307,7 +307,7 @@ fn adopt_by(
     if let Some(summary) = &summary {
         write_atomic(&data_dir.join(SUMMARY_FILE), &serde_json::to_vec(summary)?)?;
     }
-    store.write(&Write::Genesis(Box::new(StoredGenesis {
+    store.write(&StoreWrite::Genesis(Box::new(StoredGenesis {
         document: document.value().clone(),
         hash: (!document.has_alloc()).then(|| document.hash()),
         record,
@@ -347,15 +347,15 @@ pub fn adopt_restart(
         return Ok(());
     }
     for lost in &document.axolotl().validators {
-        store.write(&Write::Forget {
+        store.write(&StoreWrite::ForgetNode {
             managed: lost.node_id.clone(),
             node: Some(lost.node_id.clone()),
         })?;
     }
     let members = signed.record.members.iter().zip(1..);
     let records = members.map(|(member, place)| NodeRecord::of_member(member, place));
-    store.write(&Write::Nodes(records.collect()))?;
-    store.write(&Write::Learned {
+    store.write(&StoreWrite::Nodes(records.collect()))?;
+    store.write(&StoreWrite::LearnedRecord {
         signed: Box::new(signed),
         epoch: StoredEpoch {
             in_force: number,
@@ -382,7 +382,7 @@ pub fn adopt_records(data_dir: &Path, records: Vec<SignedRecord>) -> anyhow::Res
             pending: None,
         };
         let signed = Box::new(signed);
-        store.write(&Write::Learned { signed, epoch })?;
+        store.write(&StoreWrite::LearnedRecord { signed, epoch })?;
     }
     Ok(())
 }
@@ -475,7 +475,7 @@ mod tests {
         );
 
         let mut begun = Store::open(&store::directory(&path("begun"))).unwrap();
-        begun.write(&Write::Authority(other.public())).unwrap();
+        begun.write(&StoreWrite::Authority(other.public())).unwrap();
         drop(begun);
         let refused = adopt(
             &path("begun"),

@@ -18,7 +18,7 @@ use axolotl_registry::{
     signing::AuthorityKey,
     store::Store,
 };
-use axolotl_registry_core::{AuthoritySigner, CoreSettings, Rules, Warning};
+use axolotl_registry_core::{AuthoritySigner, ClusterRules, CoreSettings, Warning};
 use axolotl_service::{control_socket, password};
 use futures::future::BoxFuture;
 use tokio::task::JoinSet;
@@ -106,7 +106,7 @@ impl App {
         let shared = config.deprecated.join_token_file();
         let setup = Setup {
             core: CoreSettings {
-                rules: Rules {
+                rules: ClusterRules {
                     template_differences: differences,
                     ..config.rules.clone()
                 },
@@ -136,7 +136,7 @@ impl App {
                  REGISTRATION=token for anything but a trial"
             );
         }
-        if config.rules.plain_http {
+        if config.rules.exposes_plain_http {
             tracing::warn!("{}", Warning::PlainHttp);
         }
 

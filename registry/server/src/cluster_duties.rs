@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use axolotl_registry::service::{Registry, ServiceError, wall_ms};
-use axolotl_registry_core::kernel::membership::disruption::Budget;
+use axolotl_registry_core::kernel::membership::disruption::DisruptionBudget;
 use axolotl_registry_kubernetes::{BackupFiles, KubernetesRuntime, Lease, Renewal};
 use tokio::time::sleep;
 
@@ -51,7 +51,7 @@ async fn keep_lease(
     if is_replica {
         lease.succeed(
             &registry
-                .with_core(|core, _| core.recovery().memory().starts.clone())
+                .with_core(|core, _| core.recovery().durable().starts.clone())
                 .await?,
         );
     }
@@ -119,7 +119,7 @@ async fn keep_budget(runtime: &KubernetesRuntime, registry: &Registry) -> Result
                 .await?;
             match budget.apply(&wanted).await {
                 Ok(validators) => {
-                    let now = Budget {
+                    let now = DisruptionBudget {
                         validators,
                         ..wanted
                     };

@@ -15,7 +15,7 @@ use axolotl_registry::{
     runtime::{NodeFile, PortBases},
     signing::SigningCommand,
 };
-use axolotl_registry_core::{Rules, Timings, types::platform::Platform};
+use axolotl_registry_core::{ClusterRules, Timings, types::platform::Platform};
 use axolotl_service::{
     password,
     telemetry::{LogFormat, parse_filter},
@@ -319,7 +319,7 @@ pub struct Config {
     /// Settings of a replica; `None`: the store is embedded.
     pub replica: Option<ReplicaConfig>,
     /// Settings of the rules.
-    pub rules: Rules,
+    pub rules: ClusterRules,
     /// Where browsers find the gateway.
     pub gateway: GatewayAddress,
     /// Names at which browsers may open the registry.
@@ -449,13 +449,13 @@ impl ServeArgs {
         }
     }
 
-    fn rules(&self, docker: &DockerConfig, faults: &mut Faults) -> Rules {
+    fn rules(&self, docker: &DockerConfig, faults: &mut Faults) -> ClusterRules {
         let timings = Timings {
             heartbeat_interval: self.health_check_interval,
             unhealthy_after: self.unhealthy_after,
             ..Timings::PRODUCTION
         };
-        Rules {
+        ClusterRules {
             min_nodes: self.min_nodes,
             max_nodes: self.max_nodes,
             target_nodes: self.target_nodes(),
@@ -469,7 +469,7 @@ impl ServeArgs {
                     Duration::ZERO
                 }
             },
-            trust: self.recovery_trust,
+            recovery_trust: self.recovery_trust,
             platform: match self.runtime {
                 RuntimeKind::Process => Platform::Processes,
                 RuntimeKind::Docker => Platform::Docker,
@@ -478,15 +478,15 @@ impl ServeArgs {
             },
             open_registration: self.registration,
             template_differences: None,
-            plain_http: !self.bind_addr.is_loopback() && !self.tls.insecure_http,
+            exposes_plain_http: !self.bind_addr.is_loopback() && !self.tls.insecure_http,
             approved_keys: self.approved_keys.iter().copied().collect(),
-            keep_replaced: self.keep_replaced,
+            replaced_data_ttl: self.keep_replaced,
             backups: self
                 .archiver
                 .rules(self.backups.backup_max_age, self.test_timer_divisor),
             zones: docker.zones(self.runtime),
             observers: self.observers.read(faults),
-            node_disk: self.limits.node_disk,
+            node_disk_bytes: self.limits.node_disk,
             shares_disk: match self.runtime {
                 RuntimeKind::Process => true,
                 RuntimeKind::Docker => docker.engines.len() <= 1,

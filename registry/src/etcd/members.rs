@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use axolotl_registry_core::types::replicas::{MemberHealth, StoreMember};
+use axolotl_registry_core::types::replicas::{EtcdMember, EtcdMemberHealth};
 use futures::future::join_all;
 use serde_json::json;
 
@@ -15,7 +15,7 @@ type Probes<'a> = BTreeMap<&'a String, Result<wire::MemberStatus, EndpointError>
 ///
 /// # Errors
 /// When no endpoint lists the members.
-pub async fn probe(etcd: &Etcd) -> Result<Vec<StoreMember>, EtcdError> {
+pub async fn probe(etcd: &Etcd) -> Result<Vec<EtcdMember>, EtcdError> {
     let empty = json!({});
     let wire::MemberList { members } = etcd
         .call("cluster/member/list", &empty, CALL_TIMEOUT)
@@ -39,20 +39,20 @@ pub async fn probe(etcd: &Etcd) -> Result<Vec<StoreMember>, EtcdError> {
     Ok(judge(&members, &named, &probes))
 }
 
-fn judge(members: &[wire::Member], named: &[String], probes: &Probes<'_>) -> Vec<StoreMember> {
+fn judge(members: &[wire::Member], named: &[String], probes: &Probes<'_>) -> Vec<EtcdMember> {
     let advertised = || members.iter().flat_map(|member| &member.client_urls);
     // Behind a proxy, silence at a member's own address says nothing.
     let sees_all = named.len() >= members.len() || advertised().any(|url| probes[url].is_ok());
     let judged = members.iter().map(|member| {
         let url = member.peer_urls.first().cloned().unwrap_or_default();
-        StoreMember {
+        EtcdMember {
             name: if member.name.is_empty() {
                 url.clone()
             } else {
                 member.name.clone()
             },
             url,
-            votes: !member.is_learner,
+            is_voter: !member.is_learner,
             health: health(member, probes, sees_all),
         }
     });
@@ -62,16 +62,16 @@ fn judge(members: &[wire::Member], named: &[String], probes: &Probes<'_>) -> Vec
         .filter(|url| probes[url].is_err() && advertised().all(|own| own != *url));
     let removed = removed
         .take(named.len().saturating_sub(members.len()))
-        .map(|url| StoreMember {
+        .map(|url| EtcdMember {
             name: url.clone(),
             url: url.clone(),
-            votes: false,
+            is_voter: false,
             health: down("STORE_URL names it, but it is not in the cluster"),
         });
     judged.chain(removed).collect()
 }
 
-fn health(member: &wire::Member, probes: &Probes<'_>, sees_all: bool) -> MemberHealth {
+fn health(member: &wire::Member, probes: &Probes<'_>, sees_all: bool) -> EtcdMemberHealth {
     let status = probes
         .values()
         .flatten()
@@ -79,16 +79,16 @@ fn health(member: &wire::Member, probes: &Probes<'_>, sees_all: bool) -> MemberH
     match (status, member.client_urls.first().map(|url| &probes[url])) {
         (Some(status), _) if status.leader == 0 => down("it has no leader"),
         (Some(_), _) if member.is_learner => down("it is a learner, and does not vote yet"),
-        (Some(_), _) => MemberHealth::Up,
+        (Some(_), _) => EtcdMemberHealth::Up,
         (None, None) => down("it was added, but has not started"),
-        (None, Some(_)) if !sees_all => MemberHealth::Unknown,
+        (None, Some(_)) if !sees_all => EtcdMemberHealth::Unknown,
         (None, Some(Err(error))) => down(error),
         (None, Some(Ok(_))) => down("another member responds at its address"),
     }
 }
 
-fn down(cause: impl ToString) -> MemberHealth {
-    MemberHealth::Down {
+fn down(cause: impl ToString) -> EtcdMemberHealth {
+    EtcdMemberHealth::Down {
         cause: cause.to_string(),
     }
 }

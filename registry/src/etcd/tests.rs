@@ -1,4 +1,4 @@
-use axolotl_registry_core::types::replicas::MemberHealth;
+use axolotl_registry_core::types::replicas::EtcdMemberHealth;
 use axum::{Json, Router};
 use tokio::net::TcpListener;
 
@@ -65,11 +65,11 @@ async fn a_silent_member_is_down_unless_a_proxy_hides_it() {
     let body =
         json!({"header": {"member_id": "1"}, "leader": "1", "members": [listed("1"), listed("2")]});
     let first = member(StatusCode::OK, body).await;
-    let health = async |endpoints: &[&str]| -> Vec<MemberHealth> {
+    let health = async |endpoints: &[&str]| -> Vec<EtcdMemberHealth> {
         let found = members::probe(&client(endpoints)).await.unwrap();
         found.into_iter().map(|member| member.health).collect()
     };
-    use MemberHealth::{Down, Unknown, Up};
+    use EtcdMemberHealth::{Down, Unknown, Up};
     assert_eq!(health(&[&first]).await, [Up, Unknown]);
     assert!(matches!(
         health(&[&first, DOWN]).await[..],

@@ -8,7 +8,7 @@ use axolotl_common::{
     signed_request::{HEADER_KEY, RequestSignature},
     tokens::{HEADER_TOKEN, TokenId, TokenProof},
 };
-use axolotl_registry_core::Signed;
+use axolotl_registry_core::VerifiedCaller;
 use axolotl_service::{
     bearer::BearerToken,
     http_server::{Body, BodyBudget, BodyError, Busy, Connection},
@@ -59,7 +59,7 @@ pub(super) struct Call {
     parts: Parts,
     body: Body,
     /// The signer, or the fault of the signature; `None` for an unsigned request.
-    signed: Option<Result<Signed, ApiError>>,
+    signed: Option<Result<VerifiedCaller, ApiError>>,
     /// The token that the signer has proven to have.
     token: Option<TokenId>,
     _place: RequestPermit,
@@ -153,7 +153,7 @@ fn signed_path(parts: &Parts) -> &str {
 }
 
 /// Checks the signature of a request. The counter is checked by the registry.
-pub(super) fn verify(parts: &Parts, body: &[u8], api: &Api) -> Result<Signed, ApiError> {
+pub(super) fn verify(parts: &Parts, body: &[u8], api: &Api) -> Result<VerifiedCaller, ApiError> {
     let signature = RequestSignature::from_headers(|name| text(&parts.headers, name))?;
     let path = signed_path(parts);
     let now_ms = wall_ms();
@@ -168,7 +168,7 @@ pub(super) fn verify(parts: &Parts, body: &[u8], api: &Api) -> Result<Signed, Ap
         }
         .into());
     }
-    Ok(Signed {
+    Ok(VerifiedCaller {
         key: signature.key,
         counter: signature.counter,
     })
@@ -386,7 +386,7 @@ impl Call {
     }
 
     /// Returns the signer, whose signature was checked.
-    pub(super) fn signed(&self, api: &Api) -> Result<Signed, ApiError> {
+    pub(super) fn signed(&self, api: &Api) -> Result<VerifiedCaller, ApiError> {
         match &self.signed {
             Some(signed) => signed.clone(),
             None => verify(&self.parts, &self.body, api),
@@ -395,13 +395,13 @@ impl Call {
 
     /// Returns the signer, whatever its clock says: a machine that resumes from a snapshot has an
     /// old one. Only for calls that may be replayed without harm.
-    pub(super) fn signed_at_any_time(&self) -> Result<Signed, ApiError> {
+    pub(super) fn signed_at_any_time(&self) -> Result<VerifiedCaller, ApiError> {
         let signature = RequestSignature::from_headers(|name| self.text(name))?;
         let method = self.parts.method.as_str();
         let path = signed_path(&self.parts);
         signature.verify(method, path, &self.body, signature.timestamp_ms)?;
 
-        Ok(Signed {
+        Ok(VerifiedCaller {
             key: signature.key,
             counter: signature.counter,
         })

@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, convert::Infallible, time::Duration};
 
 use axolotl_common::registry_api::{ControlAnswer, Directive, Notice, Problem, SignedDirective};
-use axolotl_registry_core::{ControlStream, Sent};
+use axolotl_registry_core::{ControlStream, SentDirectives};
 use axolotl_service::http_server::Busy;
 use axum::{
     Json,
@@ -35,14 +35,14 @@ use crate::service::{Registry, ServiceError};
 const PEERS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The next directives, and what was sent then; see [`Registry::orders`].
-type Orders = Result<Option<(Vec<SignedDirective>, Sent)>, ServiceError>;
+type Orders = Result<Option<(Vec<SignedDirective>, SentDirectives)>, ServiceError>;
 
 struct DirectiveStream {
     registry: Registry,
     stream: ControlStream,
     changed: watch::Receiver<u64>,
     first: bool,
-    sent: Sent,
+    sent: SentDirectives,
     ready: VecDeque<SignedDirective>,
     /// The next directives, while they are made: what signs them may take its time.
     asked: Option<BoxFuture<'static, Orders>>,
@@ -154,7 +154,7 @@ pub(super) async fn control(
         registry: api.registry,
         changed,
         first: true,
-        sent: Sent::after(after),
+        sent: SentDirectives::after(after),
         ready: VecDeque::new(),
         asked: None,
         paused_until: None,

@@ -353,19 +353,19 @@ impl From<CallRefusal> for ApiError {
             | CallRefusal::UpgradeUnderWay { .. }
             | CallRefusal::NoUpgrade
             | CallRefusal::NoWayBack { .. }
-            | CallRefusal::ForkBetween { .. }
+            | CallRefusal::ForkPreventsRollback { .. }
             | CallRefusal::ForkUnknown { .. }
             | CallRefusal::ForkTooSoon { .. }
             | CallRefusal::ForkRefused { .. }
             | CallRefusal::Owners { .. }
-            | CallRefusal::ParamsBetween
+            | CallRefusal::ParamsPreventRollback
             | CallRefusal::ParamsUnknown { .. }
             | CallRefusal::ParamsTooSoon { .. }
             | CallRefusal::ParamsRefused { .. }
             | CallRefusal::ProposalOpen { .. }
             | CallRefusal::Maintenance(_)
             | CallRefusal::ValidatorsChange => (StatusCode::CONFLICT, BLANK),
-            CallRefusal::Recovery(RecoveryRefusal::OneThing) => {
+            CallRefusal::Recovery(RecoveryRefusal::NotExactlyOneDecision) => {
                 (StatusCode::UNPROCESSABLE_ENTITY, BLANK)
             }
             CallRefusal::Recovery(RecoveryRefusal::NoChain) => {

@@ -9,9 +9,9 @@ use axolotl_common::{
     tokens::TokenId,
 };
 use axolotl_registry_core::types::{
-    node::Leaving,
+    node::DepartureKind,
     refusal::{CallRefusal, RequestFieldFault},
-    rights::Standing,
+    rights::SeatApproval,
 };
 use axum::{
     Json,
@@ -64,7 +64,7 @@ pub(super) async fn scale(State(api): State<Api>, call: OperatorCall) -> Accepte
             let other = "target_nodes";
             return Err(invalid(
                 "target_observers",
-                RequestFieldFault::Beside { other },
+                RequestFieldFault::ConflictsWith { other },
             ));
         }
     };
@@ -78,7 +78,7 @@ pub(super) fn in_path<T>(id: Result<Path<T>, PathRejection>) -> Result<T, Reques
     })
 }
 
-async fn leave(api: Api, id: Result<Path<NodeId>, PathRejection>, how: Leaving) -> Accepted {
+async fn leave(api: Api, id: Result<Path<NodeId>, PathRejection>, how: DepartureKind) -> Accepted {
     let id = in_path(id)?;
     Ok((
         StatusCode::ACCEPTED,
@@ -111,7 +111,7 @@ pub(super) async fn drain(
     call: ReportCall,
 ) -> Accepted {
     let ReportCall::Node(call) = call else {
-        return leave(api, id, Leaving::Drain).await;
+        return leave(api, id, DepartureKind::Drain).await;
     };
     let (signed, id) = (call.signed(&api)?, in_path(id)?);
     let decided = api
@@ -140,7 +140,7 @@ pub(super) async fn delete(
     id: Result<Path<NodeId>, PathRejection>,
     _call: OperatorCall,
 ) -> Accepted {
-    leave(api, id, Leaving::Delete).await
+    leave(api, id, DepartureKind::Delete).await
 }
 
 /// Start a stopped node with its data
@@ -196,7 +196,7 @@ pub(super) async fn kill(
 async fn decide(
     api: Api,
     id: Result<Path<NodeId>, PathRejection>,
-    standing: Standing,
+    standing: SeatApproval,
 ) -> Result<Json<PlanResponse>, ApiError> {
     let id = in_path(id)?;
     Ok(Json(
@@ -223,7 +223,7 @@ pub(super) async fn approve(
     id: Result<Path<NodeId>, PathRejection>,
     _call: OperatorCall,
 ) -> Result<Json<PlanResponse>, ApiError> {
-    decide(api, id, Standing::Approved).await
+    decide(api, id, SeatApproval::Approved).await
 }
 
 /// Revoke a node's right to become a validator
@@ -244,7 +244,7 @@ pub(super) async fn revoke(
     id: Result<Path<NodeId>, PathRejection>,
     _call: OperatorCall,
 ) -> Result<Json<PlanResponse>, ApiError> {
-    decide(api, id, Standing::Revoked).await
+    decide(api, id, SeatApproval::Revoked).await
 }
 
 #[derive(Debug, Deserialize, IntoParams)]

@@ -6,7 +6,7 @@ use axolotl_common::{
     NodeId, Zone,
     registry_api::{Halt, NodeSelfStatus, Notice, Role, StatusResponse},
 };
-use axolotl_registry_core::types::remedy::Remedy;
+use axolotl_registry_core::types::remedy::HaltRemedy;
 use axolotl_service::{
     http_client::{is_loopback, read_body},
     rpc_access::TokenFile,
@@ -64,7 +64,7 @@ impl KnownNodes {
     }
 
     /// Returns the remedy, by the peers that one node reaches. `own` is this replica, whose machine is not off.
-    fn remedy(&self, witness: &NodeSelfStatus, own: &Url) -> Remedy {
+    fn remedy(&self, witness: &NodeSelfStatus, own: &Url) -> HaltRemedy {
         let reached = Vec::from_iter(
             witness
                 .reachable
@@ -91,7 +91,7 @@ impl KnownNodes {
             .filter(|node| node.is_validator)
             .map(|node| (node.label.clone(), node.zone.clone().filter(is_off)));
         let running = up.iter().filter(|node| node.is_validator).count();
-        Remedy::for_silent(silent.collect(), self.quorum.saturating_sub(running))
+        HaltRemedy::for_silent(silent.collect(), self.quorum.saturating_sub(running))
     }
 }
 

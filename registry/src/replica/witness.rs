@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use axolotl_registry_core::kernel::failover::{Rollback, StorePosition, Witness};
+use axolotl_registry_core::kernel::failover::{StorePosition, StoreRollback, Witness};
 use parking_lot::Mutex;
 
 use crate::{
@@ -23,7 +23,7 @@ pub enum WitnessError {
         "STORE_URL does not name the store that this replica has seen: {0}. Correct STORE_URL; or, if etcd was restored from a \
          snapshot, stop all replicas and run `axolotl registry store recover`"
     )]
-    Rollback(#[from] Rollback),
+    Rollback(#[from] StoreRollback),
     /// The file cannot be read.
     #[error("{path}: {source}; if it is damaged, delete it while another replica is active")]
     Unreadable {

@@ -8,14 +8,14 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::{
-    Attempt, Capabilities, Crash, Exit, Instance, InstanceOrigin, ListedInstance, Runtime,
-    RuntimeChange, RuntimeError, RuntimeFault, SpawnSpec,
+    Attempt, CrashCause, Instance, InstanceExit, InstanceOrigin, ListedInstance, Runtime,
+    RuntimeCapabilities, RuntimeChange, RuntimeError, RuntimeFault, SpawnSpec,
 };
 
 #[derive(Debug, Default)]
 struct Inner {
     running: BTreeMap<NodeId, Instance>,
-    ended: BTreeMap<NodeId, (Instance, Exit)>,
+    ended: BTreeMap<NodeId, (Instance, InstanceExit)>,
     history: Vec<String>,
     fail_spawns: usize,
     next_pid: u32,
@@ -62,7 +62,7 @@ impl FakeRuntime {
     }
 
     /// Ends an instance.
-    pub async fn end(&self, node: &NodeId, exit: Exit) {
+    pub async fn end(&self, node: &NodeId, exit: InstanceExit) {
         let ended = self.inner.lock().running.remove(node);
         if let Some(instance) = ended {
             let (node, token) = (instance.node.clone(), instance.token.clone());
@@ -82,8 +82,8 @@ impl Runtime for FakeRuntime {
         "fake"
     }
 
-    fn capabilities(&self) -> Capabilities {
-        Capabilities {
+    fn capabilities(&self) -> RuntimeCapabilities {
+        RuntimeCapabilities {
             starts_nodes: true,
             makes_genesis_nodes: true,
         }
@@ -132,7 +132,7 @@ impl Runtime for FakeRuntime {
 
     fn list(&self) -> BoxFuture<'_, Result<Vec<ListedInstance>, RuntimeError>> {
         let inner = self.inner.lock();
-        let found = |instance: &Instance, ended: Option<&Exit>| ListedInstance {
+        let found = |instance: &Instance, ended: Option<&InstanceExit>| ListedInstance {
             instance: instance.clone(),
             origin: InstanceOrigin::Registry,
             ended: ended.cloned(),
@@ -151,7 +151,7 @@ impl Runtime for FakeRuntime {
             .history
             .push(format!("stop {}", instance.node));
         async {
-            self.end(&instance.node, Exit::Clean).await;
+            self.end(&instance.node, InstanceExit::Clean).await;
             Ok(())
         }
         .boxed()
@@ -163,7 +163,7 @@ impl Runtime for FakeRuntime {
             .history
             .push(format!("kill {}", instance.node));
         async {
-            let exit = Exit::Crash(Crash::Signal { signal: 9 });
+            let exit = InstanceExit::Crash(CrashCause::Signal { signal: 9 });
             self.end(&instance.node, exit).await;
             Ok(())
         }

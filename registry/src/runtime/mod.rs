@@ -8,8 +8,8 @@ mod process;
 mod program;
 
 pub use axolotl_registry_core::instance::{
-    Capabilities, Crash, Exit, Instance, InstanceOrigin, ListedInstance, Machine, RuntimeChange,
-    SpawnSpec,
+    CrashCause, Instance, InstanceExit, InstanceOrigin, ListedInstance, Machine,
+    RuntimeCapabilities, RuntimeChange, SpawnSpec,
 };
 pub use axolotl_registry_runtime::{
     Attempt, CHANGE_QUEUE, KEY_FILE, NodeFile, ReaderSpec, Runtime, RuntimeError, RuntimeFault,

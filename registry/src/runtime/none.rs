@@ -4,7 +4,8 @@ use axolotl_common::NodeId;
 use futures::future::{BoxFuture, FutureExt, ready};
 
 use super::{
-    Attempt, Capabilities, Instance, ListedInstance, Runtime, RuntimeError, RuntimeFault, SpawnSpec,
+    Attempt, Instance, ListedInstance, Runtime, RuntimeCapabilities, RuntimeError, RuntimeFault,
+    SpawnSpec,
 };
 
 /// Starts nothing.
@@ -16,8 +17,8 @@ impl Runtime for NoRuntime {
         "none"
     }
 
-    fn capabilities(&self) -> Capabilities {
-        Capabilities {
+    fn capabilities(&self) -> RuntimeCapabilities {
+        RuntimeCapabilities {
             starts_nodes: false,
             makes_genesis_nodes: false,
         }

@@ -53,9 +53,9 @@ use tokio_util::sync::CancellationToken;
 pub use self::handle::ProcessHandle;
 use self::{readers::Readers, releases::ReleaseCopies};
 use super::{
-    Attempt, Capabilities, Crash, Exit, Instance, InstanceOrigin, KEY_FILE, ListedInstance,
-    NodeFile, PortBases, ReaderSpec, Runtime, RuntimeChange, RuntimeError, RuntimeFault, SpawnSpec,
-    crash_of, disk,
+    Attempt, CrashCause, Instance, InstanceExit, InstanceOrigin, KEY_FILE, ListedInstance,
+    NodeFile, PortBases, ReaderSpec, Runtime, RuntimeCapabilities, RuntimeChange, RuntimeError,
+    RuntimeFault, SpawnSpec, crash_of, disk,
     marker::{self, MARKER, Marker},
     node_settings,
     ports::Ports,
@@ -157,12 +157,12 @@ struct Inner {
 #[derive(Clone)]
 pub struct ProcessRuntime(Arc<Inner>);
 
-fn describe(status: ExitStatus) -> Exit {
+fn describe(status: ExitStatus) -> InstanceExit {
     match (status.code(), status.signal()) {
-        (Some(0), _) => Exit::Clean,
-        (Some(status), _) => Exit::Crash(crash_of(status)),
-        (None, Some(signal)) => Exit::Crash(Crash::Signal { signal }),
-        (None, None) => Exit::Crash(Crash::Unseen),
+        (Some(0), _) => InstanceExit::Clean,
+        (Some(status), _) => InstanceExit::Crash(crash_of(status)),
+        (None, Some(signal)) => InstanceExit::Crash(CrashCause::Signal { signal }),
+        (None, None) => InstanceExit::Crash(CrashCause::ExitStatusUnknown),
     }
 }
 
@@ -331,7 +331,7 @@ impl ProcessRuntime {
                 Ok(status) => describe(status),
                 Err(error) => {
                     tracing::warn!(%error, "cannot determine a node's exit status");
-                    Exit::Crash(Crash::Unseen)
+                    InstanceExit::Crash(CrashCause::ExitStatusUnknown)
                 }
             };
             runtime.tell_gone(pid, watched, exit).await;
@@ -363,13 +363,13 @@ impl ProcessRuntime {
         all.find(|instance| instance.node == *node).cloned()
     }
 
-    async fn tell_gone(&self, pid: u32, watched: Watched, exit: Exit) {
+    async fn tell_gone(&self, pid: u32, watched: Watched, exit: InstanceExit) {
         self.0.watched.lock().remove(&pid);
         let ended = RuntimeChange::Ended {
             node: watched.instance.node,
             token: watched.instance.token,
             exit: match watched.starved.is_cancelled() {
-                true => Exit::Crash(Crash::OutOfMemory),
+                true => InstanceExit::Crash(CrashCause::OutOfMemory),
                 false => exit,
             },
         };
@@ -426,11 +426,11 @@ impl ProcessRuntime {
     }
 
     /// Returns how a process ended that nobody waited for: a node leaves a file when it ends on purpose.
-    fn trace_of(&self, node: &NodeId) -> Exit {
+    fn trace_of(&self, node: &NodeId) -> InstanceExit {
         if self.home(node).join("data").join(STOPPED_MARKER).exists() {
-            Exit::Clean
+            InstanceExit::Clean
         } else {
-            Exit::Crash(Crash::Unseen)
+            InstanceExit::Crash(CrashCause::ExitStatusUnknown)
         }
     }
 
@@ -583,8 +583,8 @@ impl Runtime for ProcessRuntime {
         "process"
     }
 
-    fn capabilities(&self) -> Capabilities {
-        Capabilities {
+    fn capabilities(&self) -> RuntimeCapabilities {
+        RuntimeCapabilities {
             starts_nodes: true,
             makes_genesis_nodes: true,
         }

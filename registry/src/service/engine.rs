@@ -1,6 +1,6 @@
 //! What runtimes of several machines know: the instances on record, and who holds the lease.
 
-use axolotl_registry_core::{instance::ListedInstance, kernel::fleet::lifecycle::Managed};
+use axolotl_registry_core::{instance::ListedInstance, kernel::fleet::lifecycle::ManagedNode};
 
 use super::{Registry, ServiceError};
 
@@ -9,7 +9,7 @@ impl Registry {
     pub async fn instances(&self) -> Result<Vec<ListedInstance>, ServiceError> {
         self.run(|owned, _| {
             let managed = owned.core.state().fleet.managed().values();
-            Ok(managed.filter_map(Managed::on_record).collect())
+            Ok(managed.filter_map(ManagedNode::presumed_instance).collect())
         })
         .await
     }

@@ -17,7 +17,7 @@ use axolotl_common::{
 };
 use axolotl_large_genesis::staged;
 use axolotl_registry_core::check_access;
-use axolotl_registry_core::{Core, Count, Effect, Moment, Now, stored::Write};
+use axolotl_registry_core::{Core, Effect, MetricEvent, Moment, Now, stored::StoreWrite};
 use axolotl_service::rpc_access::TokenFile;
 use parking_lot::RwLock;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -119,14 +119,17 @@ impl Outside {
         for effect in effects {
             if matches!(
                 effect,
-                Effect::Persist(_) | Effect::Event(_) | Effect::States(_) | Effect::NotifyStreams
+                Effect::Persist(_)
+                    | Effect::Event(_)
+                    | Effect::PublishNodeCounts(_)
+                    | Effect::NotifyStreams
             ) {
                 self.revision.fetch_add(1, Ordering::Relaxed);
             }
             match effect {
                 Effect::Persist(write) => {
                     store.write(&write)?;
-                    if let Write::Genesis(genesis) = &write
+                    if let StoreWrite::Genesis(genesis) = &write
                         && let Ok(genesis) = genesis.read()
                     {
                         staged::complete(&self.join_token_file.with_file_name("."), &genesis)?;
@@ -148,15 +151,17 @@ impl Outside {
                 Effect::WakeAt(at) => {
                     self.wake_at.send_replace(at);
                 }
-                Effect::States(counts) => {
+                Effect::PublishNodeCounts(counts) => {
                     let all_healthy = counts.keys().all(|state| *state == NodeState::Healthy);
                     self.all_healthy.store(all_healthy, Ordering::Relaxed);
                     self.metrics.nodes(&counts);
                 }
-                Effect::Count(Count::Heartbeat) => self.metrics.heartbeat(),
-                Effect::Count(Count::Restart) => self.metrics.restart(),
-                Effect::Count(Count::Replacement(took)) => self.metrics.replacement(took),
-                Effect::Count(Count::Recovery(took)) => self.metrics.recovery(took),
+                Effect::RecordMetric(MetricEvent::Heartbeat) => self.metrics.heartbeat(),
+                Effect::RecordMetric(MetricEvent::Restart) => self.metrics.restart(),
+                Effect::RecordMetric(MetricEvent::Replacement(took)) => {
+                    self.metrics.replacement(took);
+                }
+                Effect::RecordMetric(MetricEvent::Recovery(took)) => self.metrics.recovery(took),
             }
         }
         Ok(())

@@ -13,10 +13,10 @@ use axolotl_common::{
     registry_api::{NodeState, RegisterRequest, Role, RuntimeInfo},
 };
 use axolotl_registry_core::{
-    Rules,
-    instance::{Crash, Exit, InstanceOrigin},
-    plan::{Action, Plan},
-    stored::Write,
+    ClusterRules,
+    instance::{CrashCause, InstanceExit, InstanceOrigin},
+    plan::{Plan, PlanAction},
+    stored::StoreWrite,
     types::refusal::CallRefusal,
 };
 
@@ -26,7 +26,7 @@ use crate::{
     reconciler::Reconciler,
     runtime::{FakeRuntime, Runtime, change_queue},
 };
-use axolotl_registry_core::instance::{Capabilities, RuntimeChange};
+use axolotl_registry_core::instance::{RuntimeCapabilities, RuntimeChange};
 
 const DEADLINE: Duration = Duration::from_secs(20);
 
@@ -35,10 +35,10 @@ fn key(i: u8) -> KeyPair {
 }
 
 fn setup(dir: &Path, genesis_nodes: usize) -> Setup {
-    let rules = Rules {
+    let rules = ClusterRules {
         open_registration: true,
         approved_keys: (1..=20).map(|i| key(i).public()).collect(),
-        ..Rules::for_validators(genesis_nodes)
+        ..ClusterRules::for_validators(genesis_nodes)
     };
     Setup {
         core: CoreSettings {
@@ -105,7 +105,7 @@ async fn form(dir: &Path, fail_at: u64) -> (Option<axolotl_common::Hash>, bool) 
     }
     let mut shown = None;
     for i in 1..=4 {
-        let signed = Signed {
+        let signed = VerifiedCaller {
             key: key(i).public(),
             counter: wall_ms() + u64::from(i),
         };
@@ -174,7 +174,7 @@ async fn an_undelivered_alert_is_a_warning_until_one_is_delivered() {
     registry
         .note(move |core| {
             core.monitoring()
-                .set_alert_failure(Some("status 500".into()))
+                .set_alert_failure(Some("status 500".into()));
         })
         .await;
     let shown = warning(&registry, "alerts_undelivered").await.unwrap();
@@ -290,7 +290,10 @@ async fn the_reconciler_restarts_crashed_nodes_and_leaves_stopped_ones() {
         .await;
     let node = NodeId::numbered;
     rig.runtime
-        .end(&node(2), Exit::Crash(Crash::Signal { signal: 9 }))
+        .end(
+            &node(2),
+            InstanceExit::Crash(CrashCause::Signal { signal: 9 }),
+        )
         .await;
     rig.until("node2 again", |rig| {
         rig.runtime
@@ -301,7 +304,7 @@ async fn the_reconciler_restarts_crashed_nodes_and_leaves_stopped_ones() {
             == 2
     })
     .await;
-    rig.runtime.end(&node(3), Exit::Clean).await;
+    rig.runtime.end(&node(3), InstanceExit::Clean).await;
     let begin = Instant::now();
     loop {
         let status = rig.registry.status().await.unwrap();
@@ -313,7 +316,10 @@ async fn the_reconciler_restarts_crashed_nodes_and_leaves_stopped_ones() {
     }
     rig.runtime.fail_spawns(2);
     rig.runtime
-        .end(&node(1), Exit::Crash(Crash::Signal { signal: 6 }))
+        .end(
+            &node(1),
+            InstanceExit::Crash(CrashCause::Signal { signal: 6 }),
+        )
         .await;
     rig.until("node1 after two failed starts", |rig| {
         rig.runtime.running().contains(&node(1))
@@ -386,7 +392,9 @@ async fn a_cluster_that_was_stopped_node_by_node_comes_back_with_the_registry() 
     rig.until("three running", |rig| rig.runtime.running().len() == 3)
         .await;
     for i in 1..=3 {
-        rig.runtime.end(&NodeId::numbered(i), Exit::Clean).await;
+        rig.runtime
+            .end(&NodeId::numbered(i), InstanceExit::Clean)
+            .await;
     }
     let begin = Instant::now();
     while rig.registry.status().await.unwrap().total_nodes > 0 {
@@ -403,13 +411,13 @@ async fn a_cluster_that_was_stopped_node_by_node_comes_back_with_the_registry() 
 }
 
 /// A runtime whose first nodes a compose file makes.
-const COMPOSE: Capabilities = Capabilities {
+const COMPOSE: RuntimeCapabilities = RuntimeCapabilities {
     starts_nodes: true,
     makes_genesis_nodes: false,
 };
 
 /// A node as a compose file makes it; `ended` unless it runs.
-fn given(i: u64, ended: Option<Exit>) -> ListedInstance {
+fn given(i: u64, ended: Option<InstanceExit>) -> ListedInstance {
     ListedInstance {
         instance: Instance {
             node: NodeId::numbered(i),
@@ -421,7 +429,7 @@ fn given(i: u64, ended: Option<Exit>) -> ListedInstance {
             public_rpc_url: None,
             machine: None,
         },
-        origin: InstanceOrigin::Given,
+        origin: InstanceOrigin::External,
         ended,
     }
 }
@@ -438,7 +446,7 @@ async fn a_running_node_of_a_lost_store_prevents_a_genesis_before_it_calls() {
     let data = vec![NodeId::numbered(5)];
     registry.observe(found, data, true).await.unwrap();
     for i in 1..=3 {
-        let signed = Signed {
+        let signed = VerifiedCaller {
             key: key(i).public(),
             counter: wall_ms() + u64::from(i),
         };
@@ -461,7 +469,7 @@ async fn containers_that_a_compose_file_is_to_make_are_waited_for() {
     let found = (1..=3).map(|i| given(i, None)).collect();
     registry.observe(found, Vec::new(), true).await.unwrap();
     for i in 1..=3 {
-        let signed = Signed {
+        let signed = VerifiedCaller {
             key: key(i).public(),
             counter: wall_ms() + u64::from(i),
         };
@@ -482,14 +490,14 @@ async fn containers_that_a_compose_file_is_to_make_are_waited_for() {
     let plan = registry.plan().await.unwrap();
     let starts = |plan: &Plan| {
         let starts = plan.actions.iter();
-        starts.filter(|a| matches!(a, Action::Start(_))).count()
+        starts.filter(|a| matches!(a, PlanAction::Start(_))).count()
     };
     assert_eq!(starts(&plan), 0, "{plan:?}");
-    let made = || Exit::Crash(Crash::NeverStarted);
+    let made = || InstanceExit::Crash(CrashCause::NeverStarted);
     let found = vec![given(1, None), given(2, Some(made()))];
     registry.observe(found, Vec::new(), false).await.unwrap();
     let plan = registry.plan().await.unwrap();
-    assert_eq!(plan.actions, [Action::Start(NodeId::numbered(2))]);
+    assert_eq!(plan.actions, [PlanAction::Start(NodeId::numbered(2))]);
     let change = RuntimeChange::Started(given(3, None));
     registry
         .input(move |core, at| core.runtime().instance_changed(at, change))
@@ -517,7 +525,7 @@ async fn the_address_on_the_host_has_the_scheme_that_the_node_speaks() {
         .await
         .unwrap();
     for (i, own) in [(1, "http://node1:8545"), (2, "https://node2:8545")] {
-        let signed = Signed {
+        let signed = VerifiedCaller {
             key: key(i).public(),
             counter: wall_ms() + u64::from(i),
         };
@@ -552,7 +560,7 @@ async fn what_a_newer_store_made_is_left_alone() {
     for (given, doubles) in [(8, 0), (9, 1)] {
         let dir = tempfile::tempdir().unwrap();
         let mut store = open_store(dir.path());
-        store.write(&Write::HighestNumber(given)).unwrap();
+        store.write(&StoreWrite::HighestNumber(given)).unwrap();
         let registry = Registry::open(store, setup(dir.path(), 4)).unwrap();
         for missed in [true, false] {
             let stopped = registry
@@ -579,7 +587,7 @@ async fn steps_of_the_recovery_are_skipped_only_without_inputs_and_with_all_node
     let observed = registry.observe(Vec::new(), Vec::new(), true).await;
     assert!(observed.is_ok() && !is_idle());
 
-    let signed = Signed {
+    let signed = VerifiedCaller {
         key: key(1).public(),
         counter: wall_ms(),
     };

@@ -73,7 +73,7 @@ impl Store {
         if let Some(newest) = starts.into_keys().next_back() {
             content.remove(Table::Starts, start_key(newest));
             if let Some(ledger) = self.get_meta::<BallotState>(LEDGER)? {
-                content.put_meta(LEDGER, &ledger.without(newest));
+                content.put_meta(LEDGER, &ledger.without_start(newest));
             }
         }
         let mut trees = BTreeMap::<String, Entries>::new();

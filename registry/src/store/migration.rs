@@ -4,7 +4,7 @@
 
 use axolotl_registry_core::{
     instance::ManagedRecord,
-    reason::{Removal, Stop},
+    reason::{DeliberateStop, RemovalReason},
     types::node::NodeRecord,
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -75,22 +75,22 @@ fn convert_text<T: Serialize>(fields: &mut Fields, name: &str, convert: fn(&str)
     }
 }
 
-fn stop(stored: &str) -> Stop {
+fn stop(stored: &str) -> DeliberateStop {
     match stored {
-        "drained by the operator" => Stop::Drained,
-        "it was removed by hand" => Stop::Removed,
-        "stopped on purpose while the registry was away" => Stop::WhileAway,
-        _ => Stop::ByHand,
+        "drained by the operator" => DeliberateStop::Drained,
+        "it was removed by hand" => DeliberateStop::Removed,
+        "stopped on purpose while the registry was away" => DeliberateStop::WhileRegistryDown,
+        _ => DeliberateStop::ByHand,
     }
 }
 
-fn removal(stored: &str) -> Removal {
+fn removal(stored: &str) -> RemovalReason {
     match stored.split_once(": ").unwrap_or((stored, "")) {
-        ("it is not needed", _) => Removal::Surplus,
-        ("deleted by the operator", _) => Removal::Deleted,
-        ("it does not vote, and it was stopped", how) => Removal::Stopped(stop(how)),
+        ("it is not needed", _) => RemovalReason::Surplus,
+        ("deleted by the operator", _) => RemovalReason::Deleted,
+        ("it does not vote, and it was stopped", how) => RemovalReason::Stopped(stop(how)),
         // The failure detector's free text.
-        _ => Removal::Silent,
+        _ => RemovalReason::Silent,
     }
 }
 

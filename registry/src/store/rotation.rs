@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use axolotl_common::{
     Appointment, Epoch, PublicKey, crypto::random_bytes, genesis::GenesisError, tokens::TokenId,
 };
-use axolotl_registry_core::{kernel::failover::Witness, stored::Stored};
+use axolotl_registry_core::{kernel::failover::Witness, stored::StoreContents};
 
 use super::{
     APPOINTMENT, LEASE, Store, StoreError,
@@ -156,8 +156,8 @@ fn prepare(
     Ok(Some(changes(&stored, new, &used)))
 }
 
-fn check_at_rest(stored: &Stored) -> Result<(), RotationError> {
-    if stored.ledger.intent.is_some() || stored.ledger.heal_above.is_some() {
+fn check_at_rest(stored: &StoreContents) -> Result<(), RotationError> {
+    if stored.ballot_state.intent.is_some() || stored.ballot_state.abandoned_seal_epoch.is_some() {
         return Err(RotationError::Recovering);
     }
     stored
@@ -166,7 +166,7 @@ fn check_at_rest(stored: &Stored) -> Result<(), RotationError> {
         .map_or(Ok(()), |epoch| Err(RotationError::Pending(epoch)))
 }
 
-fn changes(stored: &Stored, new: &Appointment, retired: &BTreeSet<PublicKey>) -> Batch {
+fn changes(stored: &StoreContents, new: &Appointment, retired: &BTreeSet<PublicKey>) -> Batch {
     let mut batch = Batch::default();
     batch.put_meta("authority", &new.key);
     batch.put_meta(APPOINTMENT, new);

@@ -46,7 +46,7 @@ pub(super) fn once_closed<T>(
 /// Writes down a start as the core does.
 fn begin_start(store: &mut Store, id: StartId, at_ms: u64) -> StartRecord {
     let start = store.load().unwrap().next_start(id, at_ms);
-    store.write(&Write::Start(start.clone())).unwrap();
+    store.write(&StoreWrite::Start(start.clone())).unwrap();
     start
 }
 
@@ -101,9 +101,9 @@ fn the_authority_is_written_once() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = Store::open(dir.path()).unwrap();
     let (one, two) = (PublicKey([1; 32]), PublicKey([2; 32]));
-    store.write(&Write::Authority(one)).unwrap();
+    store.write(&StoreWrite::Authority(one)).unwrap();
     assert!(matches!(
-        store.write(&Write::Authority(two)),
+        store.write(&StoreWrite::Authority(two)),
         Err(StoreError::Refused(WriteRefusal::WrittenOnce("authority")))
     ));
     assert_eq!(store.authority().unwrap(), Some(one));
@@ -129,12 +129,12 @@ fn start(counter: u64, id: u8) -> RegistryStart {
 }
 
 fn ledger(ballot: Ballot) -> BallotState {
-    BallotState::default().with(RecoveryIntent {
+    BallotState::default().with_intent(RecoveryIntent {
         ballot,
         epoch: Epoch(0),
-        sealing: false,
-        asking: false,
-        consent: false,
+        has_ordered_seal: false,
+        is_counting_unsealed: false,
+        trusts_survivors: false,
         forced: false,
         take_over: false,
     })
@@ -169,8 +169,8 @@ fn a_recovery_record_is_written_once_and_under_the_newest_ballot_only() {
             attempt: 2,
         },
     );
-    store.write(&Write::Ledger(ledger(new))).unwrap();
-    let recovered = |ballot| Write::RecoveryRecord {
+    store.write(&StoreWrite::BallotState(ledger(new))).unwrap();
+    let recovered = |ballot| StoreWrite::RecoveryRecord {
         ballot,
         signed: Box::new(record(1)),
         epoch: epoch(1),
@@ -184,10 +184,13 @@ fn a_recovery_record_is_written_once_and_under_the_newest_ballot_only() {
         "{refused:?}"
     );
     assert!(store.load().unwrap().records.is_empty());
-    assert!(store.load().unwrap().ledger.intent.is_some());
+    assert!(store.load().unwrap().ballot_state.intent.is_some());
     store.write(&recovered(new)).unwrap();
     let stored = store.load().unwrap();
-    assert_eq!(stored.ledger.intent, None, "closed in the same transaction");
+    assert_eq!(
+        stored.ballot_state.intent, None,
+        "closed in the same transaction"
+    );
     assert_eq!(stored.epoch.pending, Some(Epoch(1)));
     let again = store.write(&recovered(new));
     assert!(
@@ -215,14 +218,14 @@ fn starts_that_were_taken_over_from_stand_beside_the_own_ones() {
         id: start.id,
         at_ms: 6,
     });
-    let taken = Write::TakeOver {
+    let taken = StoreWrite::TakeOver {
         starts: starts.to_vec(),
-        ledger: ledger(next),
+        ballot_state: ledger(next),
     };
     store.write(&taken).unwrap();
     let memory = store.load().unwrap().recovery();
     assert_eq!(memory.starts, [own, added[0], added[1]]);
-    assert_eq!(memory.ledger.newest(), Some(next));
+    assert_eq!(memory.ballot_state.newest(), Some(next));
     assert_eq!(begin_start(&mut store, StartId([4; 16]), 7).counter, 3);
 }
 
@@ -235,7 +238,7 @@ fn the_log_is_compacted_without_sleds_flusher() {
         event.message = format!("{round:4000}");
         store.put_event(&event).unwrap();
         if round % 100 == 0 {
-            store.write(&Write::HighestNumber(round)).unwrap();
+            store.write(&StoreWrite::HighestNumber(round)).unwrap();
         }
     }
     let bytes = dir.path().join("db").metadata().unwrap().len();
@@ -249,6 +252,6 @@ fn a_store_opens_right_after_it_was_closed() {
     for number in 0..100 {
         let mut store = Store::open(dir.path()).unwrap();
         assert_eq!(store.load().unwrap().highest_number, number);
-        store.write(&Write::HighestNumber(number + 1)).unwrap();
+        store.write(&StoreWrite::HighestNumber(number + 1)).unwrap();
     }
 }

@@ -2,7 +2,7 @@
 
 use axolotl_common::{SignedRecord, recovery::RegistryStart};
 use axolotl_registry_core::{
-    stored::{Write, WriteRefusal},
+    stored::{StoreWrite, WriteRefusal},
     types::{node::NodeRecord, recovery_state::BallotState},
 };
 
@@ -13,75 +13,75 @@ use super::{
 };
 
 /// Returns the changes that a write makes to the store.
-pub(super) fn batch_for(write: &Write, store: &Store) -> Result<Batch, StoreError> {
+pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<Batch, StoreError> {
     let mut batch = Batch::default();
     let once = |table, key: &[u8], name| match store.backend.get(table, key)? {
         Some(_) => Err(StoreError::from(WriteRefusal::WrittenOnce(name))),
         None => Ok(()),
     };
     match write {
-        Write::Start(start) => batch.put(Table::Starts, start_key(start.start()), start),
-        Write::Authority(key) => {
+        StoreWrite::Start(start) => batch.put(Table::Starts, start_key(start.start()), start),
+        StoreWrite::Authority(key) => {
             once(Table::Meta, b"authority", "authority")?;
             batch.put_meta("authority", key);
         }
-        Write::Genesis(genesis) => {
+        StoreWrite::Genesis(genesis) => {
             once(Table::Meta, b"genesis", "genesis")?;
             batch.put_meta("genesis", genesis);
         }
-        Write::ForeignGenesis(hash) => batch.put_meta("foreign_genesis", hash),
-        Write::Shutdown(shutdown) => batch.put_meta("shutdown", shutdown),
-        Write::Nodes(records) => {
+        StoreWrite::ForeignGenesis(hash) => batch.put_meta("foreign_genesis", hash),
+        StoreWrite::Shutdown(shutdown) => batch.put_meta("shutdown", shutdown),
+        StoreWrite::Nodes(records) => {
             for record in records {
                 batch.put(Table::Nodes, record.label.as_str(), record);
             }
         }
-        Write::Managed(records) => {
+        StoreWrite::ManagedNodes(records) => {
             for record in records {
                 batch.put(Table::Managed, record.label.as_str(), record);
             }
         }
-        Write::Forget { managed, node } => {
+        StoreWrite::ForgetNode { managed, node } => {
             batch.remove(Table::Managed, managed.as_str());
             if let Some(node) = node {
                 batch.remove(Table::Nodes, node.as_str());
             }
         }
-        Write::Keep(data) => batch.put(Table::Kept, data.node.as_str(), data),
-        Write::Erased(node) => batch.remove(Table::Kept, node.as_str()),
-        Write::Equivocation(found) => {
+        StoreWrite::RetainedData(data) => batch.put(Table::Kept, data.node.as_str(), data),
+        StoreWrite::DataErased(node) => batch.remove(Table::Kept, node.as_str()),
+        StoreWrite::Equivocation(found) => {
             batch.put(Table::Equivocations, found.evidence.validator().0, found);
         }
-        Write::Swap(swap) => batch.put_meta("swap", swap),
-        Write::HighestNumber(number) => batch.put_meta("highest_number", number),
-        Write::JoinToken(id) => batch.put_meta("join_token", id),
-        Write::Token(token) => batch.put(Table::Tokens, token.id.to_string(), token),
-        Write::RevokeToken(id) => batch.remove(Table::Tokens, id.to_string()),
-        Write::Target(target) => batch.put_meta("target", target),
-        Write::SeenReleases(seen) => batch.put_meta("seen_releases", seen),
-        Write::Floor(floor) => batch.put_meta("floor", floor),
-        Write::AcceptedLoss(loss) => batch.put_meta("accepted_loss", loss),
-        Write::Observers(requested) => batch.put_meta("observers", requested),
-        Write::Endorsements(all) => batch.put_meta("endorsements", all),
-        Write::EpochEnd(end) => {
+        StoreWrite::LostVotesSwap(swap) => batch.put_meta("swap", swap),
+        StoreWrite::HighestNumber(number) => batch.put_meta("highest_number", number),
+        StoreWrite::JoinToken(id) => batch.put_meta("join_token", id),
+        StoreWrite::Token(token) => batch.put(Table::Tokens, token.id.to_string(), token),
+        StoreWrite::RevokeToken(id) => batch.remove(Table::Tokens, id.to_string()),
+        StoreWrite::ValidatorTarget(target) => batch.put_meta("target", target),
+        StoreWrite::SeenReleases(seen) => batch.put_meta("seen_releases", seen),
+        StoreWrite::HistoryFloor(floor) => batch.put_meta("floor", floor),
+        StoreWrite::AcceptedLoss(loss) => batch.put_meta("accepted_loss", loss),
+        StoreWrite::Observers(requested) => batch.put_meta("observers", requested),
+        StoreWrite::Endorsements(all) => batch.put_meta("endorsements", all),
+        StoreWrite::EpochEnd(end) => {
             batch.put_meta(&format!("{EPOCH_END}{}", end.certificate.epoch), end);
         }
-        Write::Certified(highest) => batch.put_meta("certified", highest),
-        Write::Backup(backup) => batch.put_meta("backup", backup),
-        Write::Upgrade(upgrade) => batch.put_meta("upgrade", upgrade),
-        Write::Maintenance(Some(reservation)) => batch.put_meta("maintenance", reservation),
-        Write::Maintenance(None) => batch.remove(Table::Meta, "maintenance"),
-        Write::Epoch(epoch) => batch.put_meta("epoch", epoch),
-        Write::Record { signed, epoch } => {
+        StoreWrite::HighestCertificate(highest) => batch.put_meta("certified", highest),
+        StoreWrite::Backup(backup) => batch.put_meta("backup", backup),
+        StoreWrite::Upgrade(upgrade) => batch.put_meta("upgrade", upgrade),
+        StoreWrite::Maintenance(Some(reservation)) => batch.put_meta("maintenance", reservation),
+        StoreWrite::Maintenance(None) => batch.remove(Table::Meta, "maintenance"),
+        StoreWrite::Epoch(epoch) => batch.put_meta("epoch", epoch),
+        StoreWrite::Record { signed, epoch } => {
             once(Table::Records, &record_key(signed), "records")?;
             batch.put(Table::Records, record_key(signed), signed);
             batch.put_meta("epoch", epoch);
         }
-        Write::Learned { signed, epoch } => {
+        StoreWrite::LearnedRecord { signed, epoch } => {
             batch.put(Table::Records, record_key(signed), signed);
             batch.put_meta("epoch", epoch);
         }
-        Write::RecoveryRecord {
+        StoreWrite::RecoveryRecord {
             ballot,
             signed,
             epoch,
@@ -93,14 +93,17 @@ pub(super) fn batch_for(write: &Write, store: &Store) -> Result<Batch, StoreErro
             once(Table::Records, &record_key(signed), "records")?;
             batch.put(Table::Records, record_key(signed), signed);
             batch.put_meta("epoch", epoch);
-            batch.put_meta(LEDGER, &ledger.closed());
+            batch.put_meta(LEDGER, &ledger.without_intent());
         }
-        Write::Signature(signed) => batch.put(Table::Records, record_key(signed), signed),
-        Write::Ledger(ledger) => batch.put_meta(LEDGER, ledger),
-        Write::Statement(signed) => {
+        StoreWrite::Signature(signed) => batch.put(Table::Records, record_key(signed), signed),
+        StoreWrite::BallotState(ledger) => batch.put_meta(LEDGER, ledger),
+        StoreWrite::Statement(signed) => {
             batch.put(Table::Statements, signed.statement.author.0, signed);
         }
-        Write::TakeOver { starts, ledger } => {
+        StoreWrite::TakeOver {
+            starts,
+            ballot_state: ledger,
+        } => {
             for start in starts {
                 batch.put(Table::Starts, start_key(start.start()), start);
             }
@@ -112,7 +115,7 @@ pub(super) fn batch_for(write: &Write, store: &Store) -> Result<Batch, StoreErro
 
 /// Whether a restore would miss a write that is about to be made. Certificates, reports of backups and measurements of disks go
 /// on for ever on an idle chain, and are made again.
-pub(super) fn matters_to_restore(write: &Write, store: &Store) -> bool {
+pub(super) fn matters_to_restore(write: &StoreWrite, store: &Store) -> bool {
     let is_news = |new: &NodeRecord| {
         let bytes = store
             .backend
@@ -131,8 +134,10 @@ pub(super) fn matters_to_restore(write: &Write, store: &Store) -> bool {
         })
     };
     match write {
-        Write::Backup(_) | Write::Certified(_) | Write::EpochEnd(_) => false,
-        Write::Nodes(records) => records.iter().any(is_news),
+        StoreWrite::Backup(_) | StoreWrite::HighestCertificate(_) | StoreWrite::EpochEnd(_) => {
+            false
+        }
+        StoreWrite::Nodes(records) => records.iter().any(is_news),
         _ => true,
     }
 }

@@ -19,7 +19,7 @@ pub(crate) fn refusals() -> Vec<Notice> {
         CallRefusal::HasSeat { node: node.clone() },
         CallRefusal::EarlierKey {
             node: node.clone(),
-            now: NodeId::numbered(7),
+            new_label: NodeId::numbered(7),
         },
         CallRefusal::NoSuchToken { id: token() },
         CallRefusal::TooManyTokens,
@@ -76,10 +76,10 @@ pub(crate) fn refusals() -> Vec<Notice> {
         },
         CallRefusal::Quorum {
             label: node,
-            lack: QuorumLack::Floor { left: 3, min: 4 },
+            lack: QuorumShortfall::BelowMinNodes { left: 3, min: 4 },
         },
         CallRefusal::UpgradeStopsChain {
-            lack: QuorumLack::Restart {
+            lack: QuorumShortfall::Restart {
                 voting: 2,
                 n: 3,
                 quorum: 3,
@@ -98,7 +98,7 @@ pub(crate) fn refusals() -> Vec<Notice> {
             found: 2,
             known: 1,
         },
-        CallRefusal::ForkBetween {
+        CallRefusal::ForkPreventsRollback {
             fork: Fork::OSAKA,
             known: Fork::PRAGUE,
         },
@@ -116,7 +116,7 @@ pub(crate) fn refusals() -> Vec<Notice> {
         CallRefusal::ForkRefused {
             fault: ForkChangeFault::NothingScheduled,
         },
-        CallRefusal::ParamsBetween,
+        CallRefusal::ParamsPreventRollback,
         CallRefusal::ParamsUnknown {
             nodes: vec![self::node(3)],
         },
@@ -139,7 +139,7 @@ pub(crate) fn refusals() -> Vec<Notice> {
 pub(crate) fn field_faults() -> Vec<Notice> {
     notices([
         RequestFieldFault::Missing,
-        RequestFieldFault::Beside {
+        RequestFieldFault::ConflictsWith {
             other: "target_nodes",
         },
         RequestFieldFault::TooLong { max: 1_024 },
@@ -163,7 +163,7 @@ pub(crate) fn refused_decisions() -> Vec<Notice> {
     let (n, quorum) = (4, 3);
     notices([
         RecoveryRefusal::NotAppointed { generation: 1 },
-        RecoveryRefusal::OneThing,
+        RecoveryRefusal::NotExactlyOneDecision,
         RecoveryRefusal::NoChain,
         RecoveryRefusal::Epoch {
             named: Epoch(7),
@@ -175,7 +175,7 @@ pub(crate) fn refused_decisions() -> Vec<Notice> {
             n,
             quorum,
         },
-        RecoveryRefusal::ConditionHolds {
+        RecoveryRefusal::RecoveryIsAutomatic {
             survivors: 2,
             n,
             needed: 2,

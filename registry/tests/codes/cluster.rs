@@ -6,44 +6,50 @@ use super::*;
 
 pub(crate) fn reasons() -> Vec<Notice> {
     let seconds = Some(12);
-    let how = Crash::ExitCode { status: 1 };
+    let how = CrashCause::ExitCode { status: 1 };
     notices([
-        Reason::DataLost,
-        Reason::Hung,
-        Reason::KeyReplaced { by: node(5) },
-        Reason::Vacant,
-        Reason::RevokedByOwner,
-        Reason::Unregistered,
-        Reason::NotRegisteredYet,
-        Reason::NoHeartbeatYet,
-        Reason::NotHeardYet,
-        Reason::Silent { seconds },
-        Reason::ReachedByPeers { seconds },
-        Reason::Stopped { how: Stop::ByHand },
-        Reason::Stopped {
-            how: Stop::WhileAway,
+        NodeStateReason::DataLost,
+        NodeStateReason::Hung,
+        NodeStateReason::KeyReplaced { by: node(5) },
+        NodeStateReason::Vacant,
+        NodeStateReason::RevokedByOwner,
+        NodeStateReason::Unregistered,
+        NodeStateReason::NotRegisteredYet,
+        NodeStateReason::NoHeartbeatYet,
+        NodeStateReason::NotSeenSinceStart,
+        NodeStateReason::Silent { seconds },
+        NodeStateReason::ReachedByPeers { seconds },
+        NodeStateReason::Stopped {
+            how: DeliberateStop::ByHand,
         },
-        Reason::Stopped { how: Stop::Removed },
-        Reason::Stopped { how: Stop::Drained },
-        Reason::StoppedByRegistry,
-        Reason::NotStartedYet,
-        Reason::NoContainer,
-        Reason::Exited { how, crashes: 2 },
-        Reason::CrashLoop,
-        Reason::Unfit {
+        NodeStateReason::Stopped {
+            how: DeliberateStop::WhileRegistryDown,
+        },
+        NodeStateReason::Stopped {
+            how: DeliberateStop::Removed,
+        },
+        NodeStateReason::Stopped {
+            how: DeliberateStop::Drained,
+        },
+        NodeStateReason::StoppedByRegistry,
+        NodeStateReason::NotStartedYet,
+        NodeStateReason::NoContainer,
+        NodeStateReason::Exited { how, crashes: 2 },
+        NodeStateReason::CrashLoop,
+        NodeStateReason::Unfit {
             why: Notice::new("unfit_damaged_log", "the consensus log is damaged"),
         },
-        Reason::VotesMissing,
-        Reason::Equivocated,
-        Reason::NotVotingYet,
-        Reason::Syncing,
-        Reason::Starting,
-        Reason::Restarting,
-        Reason::Upgrading,
-        Reason::Maintenance,
-        Reason::JustCaughtUp,
-        Reason::Behind,
-        Reason::OtherProtocol,
+        NodeStateReason::VotesMissing,
+        NodeStateReason::Equivocated,
+        NodeStateReason::NotVotingYet,
+        NodeStateReason::Syncing,
+        NodeStateReason::Starting,
+        NodeStateReason::Restarting,
+        NodeStateReason::Upgrading,
+        NodeStateReason::Maintenance,
+        NodeStateReason::JustCaughtUp,
+        NodeStateReason::Behind,
+        NodeStateReason::OtherProtocol,
     ])
 }
 
@@ -54,79 +60,79 @@ pub(crate) fn crashes() -> Vec<Notice> {
         "starting node5: there is no image axolotl-node:latest",
     );
     notices([
-        Crash::ExitCode { status: 1 },
-        Crash::Signal { signal: 9 },
-        Crash::OutOfMemory,
-        Crash::Unseen,
-        Crash::Gone,
-        Crash::Evicted,
-        Crash::NeverStarted,
-        Crash::WhileAway { status },
-        Crash::StartFailed { fault },
+        CrashCause::ExitCode { status: 1 },
+        CrashCause::Signal { signal: 9 },
+        CrashCause::OutOfMemory,
+        CrashCause::ExitStatusUnknown,
+        CrashCause::Gone,
+        CrashCause::Evicted,
+        CrashCause::NeverStarted,
+        CrashCause::ExitedUnmonitored { status },
+        CrashCause::StartFailed { fault },
     ])
 }
 
 pub(crate) fn waiting() -> Vec<Notice> {
-    let why = || Reason::Silent { seconds: Some(12) };
+    let why = || NodeStateReason::Silent { seconds: Some(12) };
     let (change, voting) = (SeatChange::Leaves { node: node(4) }, 2);
-    let lack = QuorumLack::Present {
+    let lack = QuorumShortfall::RecentlyVoting {
         voting,
         n: 4,
         quorum: 3,
     };
     notices([
-        Waiting::BackOff { node: node(3) },
-        Waiting::Validator {
+        PlanWaitReason::BackOff { node: node(3) },
+        PlanWaitReason::Validator {
             node: node(3),
             why: why(),
         },
-        Waiting::Replacement {
+        PlanWaitReason::Replacement {
             node: node(3),
             why: why(),
         },
-        Waiting::Departure { node: node(3) },
-        Waiting::History { node: node(3) },
-        Waiting::AllStopped,
-        Waiting::Candidate {
+        PlanWaitReason::Departure { node: node(3) },
+        PlanWaitReason::History { node: node(3) },
+        PlanWaitReason::AllStopped,
+        PlanWaitReason::Candidate {
             node: node(5),
-            why: Reason::Behind,
+            why: NodeStateReason::Behind,
         },
-        Waiting::SpareNotReady {
+        PlanWaitReason::SpareNotReady {
             node: node(5),
-            why: Reason::Syncing,
+            why: NodeStateReason::Syncing,
         },
-        Waiting::SpareSpace { missing: 1 },
-        Waiting::Approval { node: node(7) },
-        Waiting::Others { missing: 1 },
-        Waiting::SpawnPause,
-        Waiting::Room {
+        PlanWaitReason::SpareSpace { missing: 1 },
+        PlanWaitReason::Approval { node: node(7) },
+        PlanWaitReason::UnmanagedNodesNeeded { missing: 1 },
+        PlanWaitReason::SpawnPause,
+        PlanWaitReason::NodeLimit {
             missing: 1,
             living: 10,
             most: 10,
         },
-        Waiting::Confirmation { node: node(3) },
-        Waiting::Contact { have: 0, needed: 2 },
-        Waiting::Recovery(Recovering {
+        PlanWaitReason::Confirmation { node: node(3) },
+        PlanWaitReason::Contact { have: 0, needed: 2 },
+        PlanWaitReason::Recovery(RecoveryProgress {
             phase: axolotl_common::registry_api::RecoveryPhase::Probing,
-            summary: (&Summary::QuorumMissing).into(),
-            locked: Vec::new(),
+            summary: (&RecoverySummary::QuorumMissing).into(),
+            locked_record_members: Vec::new(),
         }),
-        Waiting::GoneFirst {
+        PlanWaitReason::FailedValidatorFirst {
             node: node(3),
             gone: node(4),
         },
-        Waiting::SwapPause {
+        PlanWaitReason::SwapPause {
             node: node(3),
             minutes: 8,
         },
-        Waiting::SeatWaits {
+        PlanWaitReason::SeatWaits {
             node: node(2),
             owner: owner(),
         },
-        Waiting::SameSymptom { node: node(5) },
-        Waiting::Record { epoch: Epoch(2) },
-        Waiting::Quorum { change, lack },
-        Waiting::Raise { have: 4, wanted: 5 },
+        PlanWaitReason::SuccessorVotesLost { node: node(5) },
+        PlanWaitReason::Record { epoch: Epoch(2) },
+        PlanWaitReason::Quorum { change, lack },
+        PlanWaitReason::ScaleUpDeferred { have: 4, wanted: 5 },
     ])
 }
 
@@ -151,28 +157,28 @@ pub(crate) fn kept_for() -> Vec<Notice> {
 pub(crate) fn lacks_of_quorum() -> Vec<Notice> {
     let (n, quorum) = (4, 3);
     notices([
-        QuorumLack::Next {
+        QuorumShortfall::NewSet {
             living: 2,
             n,
             quorum,
         },
-        QuorumLack::Voting {
+        QuorumShortfall::Voting {
             voting: 2,
             n,
             quorum,
         },
-        QuorumLack::Present {
+        QuorumShortfall::RecentlyVoting {
             voting: 2,
             n,
             quorum,
         },
-        QuorumLack::Restart {
+        QuorumShortfall::Restart {
             voting: 2,
             n: 3,
             quorum: 3,
         },
-        QuorumLack::Floor { left: 3, min: 4 },
-        QuorumLack::Maintenance {
+        QuorumShortfall::BelowMinNodes { left: 3, min: 4 },
+        QuorumShortfall::Maintenance {
             outside: 2,
             n: 3,
             quorum: 3,
@@ -223,17 +229,17 @@ pub(crate) fn changes() -> Vec<Notice> {
 
 pub(crate) fn needs() -> Vec<Notice> {
     notices([
-        Need::Genesis,
-        Need::LockedRecord,
-        Need::Maintenance,
-        Need::Failed {
+        SpawnReason::Genesis,
+        SpawnReason::LockedRecord,
+        SpawnReason::Maintenance,
+        SpawnReason::Failed {
             node: node(3),
-            why: Reason::CrashLoop,
+            why: NodeStateReason::CrashLoop,
         },
-        Need::Leaving { node: node(3) },
-        Need::More { have: 4, wanted: 5 },
-        Need::Spares { have: 0, wanted: 1 },
-        Need::Observers { have: 1, wanted: 2 },
+        SpawnReason::Leaving { node: node(3) },
+        SpawnReason::ScaleUp { have: 4, wanted: 5 },
+        SpawnReason::Spares { have: 0, wanted: 1 },
+        SpawnReason::Observers { have: 1, wanted: 2 },
     ])
 }
 
@@ -297,7 +303,7 @@ pub(crate) fn forming() -> Vec<Notice> {
 pub(crate) fn cluster_events() -> Vec<Notice> {
     let (start, nodes, chain_id) = (2, 4, ChainId(7777));
     let runtime = RuntimeInfo::Process { pid: 4711 };
-    let why = Reason::Silent { seconds: Some(15) };
+    let why = NodeStateReason::Silent { seconds: Some(15) };
     let four = || (1..=4).map(node).collect::<Vec<_>>();
     notices([
         ClusterEvent::CannotHeal {
@@ -344,7 +350,7 @@ pub(crate) fn cluster_events() -> Vec<Notice> {
         ClusterEvent::Registered {
             node: node(5),
             incarnation: 1,
-            welcome: LabelOrigin::Assigned { label: node(5) },
+            label_origin: LabelOrigin::Assigned { label: node(5) },
         },
         ClusterEvent::GenesisFormed {
             chain_id,
@@ -391,7 +397,7 @@ pub(crate) fn cluster_events() -> Vec<Notice> {
         ClusterEvent::Leads { node: node(3) },
         ClusterEvent::NodeAdded {
             node: node(5),
-            why: Need::More { have: 4, wanted: 5 },
+            why: SpawnReason::ScaleUp { have: 4, wanted: 5 },
         },
         ClusterEvent::Spawned {
             node: node(5),
@@ -407,19 +413,19 @@ pub(crate) fn cluster_events() -> Vec<Notice> {
         },
         ClusterEvent::Exited {
             node: node(3),
-            how: Crash::Signal { signal: 9 },
+            how: CrashCause::Signal { signal: 9 },
             wait_ms: 250,
             crashes: 1,
         },
         ClusterEvent::Stopped {
             node: node(3),
-            how: Stop::ByHand,
+            how: DeliberateStop::ByHand,
         },
         ClusterEvent::StoppedByRegistry { node: node(3) },
         ClusterEvent::TakenOut { node: node(3) },
         ClusterEvent::RemovalDecided {
             node: node(5),
-            why: Removal::Surplus,
+            why: RemovalReason::Surplus,
         },
         ClusterEvent::Removed { node: node(5) },
         ClusterEvent::EpochSigned {
@@ -450,7 +456,7 @@ pub(crate) fn cluster_events() -> Vec<Notice> {
         ClusterEvent::Leaving {
             unique_state: Some([Height(0), Height(1_200)]),
             node: node(3),
-            how: Leaving::Drain,
+            how: DepartureKind::Drain,
             votes: true,
         },
         ClusterEvent::KillRequested { node: node(3) },

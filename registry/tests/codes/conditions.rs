@@ -24,8 +24,8 @@ const OWN_METRICS: [&str; 4] = [
 ];
 
 /// Returns the catalogue, and an error of a runtime.
-fn all() -> Vec<Declaration> {
-    let undeclared = Declaration {
+fn all() -> Vec<ConditionDeclaration> {
+    let undeclared = ConditionDeclaration {
         sample: Notice::new("any other", "text"),
         policy: UNDECLARED,
     };
@@ -36,8 +36,8 @@ pub(super) fn reference() -> String {
     let mut text = String::from("\n## Conditions\n\n");
     text += "`conditions` in `GET /status`. Each fails its [check](readiness.md) at once, and alerts after its delay.\n\n";
     text += "| Code | Severity | Delay | Fails | Alert and runbook |\n|---|---|---|---|---|\n";
-    for Declaration { sample, policy } in all() {
-        let fails = match policy.fails {
+    for ConditionDeclaration { sample, policy } in all() {
+        let fails = match policy.failing_check {
             Some(CheckLevel::Check) => "`--check`",
             Some(CheckLevel::Strict) => "`--strict`",
             None => "",
@@ -73,7 +73,7 @@ fn webhook_rules_and_check_agree_on_every_code() {
     let rules = fs::read_to_string("../docker/monitoring/rules.yml").unwrap();
     let runbooks = fs::read_to_string("../docs/runbooks.md").unwrap();
     let (mut codes, mut selectors) = (BTreeSet::new(), BTreeSet::new());
-    for Declaration { sample, policy } in all() {
+    for ConditionDeclaration { sample, policy } in all() {
         let (code, severity, delay) = (&sample.code, policy.severity.code(), policy.delay_s);
         assert!(codes.insert(code.clone()), "{code} is declared twice");
         let status = status_with(&sample);
@@ -82,7 +82,7 @@ fn webhook_rules_and_check_agree_on_every_code() {
         };
         assert_eq!(
             (&condition.notice(), condition.fails),
-            (&sample, policy.fails)
+            (&sample, policy.failing_check)
         );
         assert!(
             policy.severity < Severity::Critical || condition.fails(CheckLevel::Check),
@@ -164,7 +164,10 @@ fn advice_fits_the_platform() {
             [&local[..], &["kubectl", "nodes start"]].concat(),
         ),
     ] {
-        let advice = notices([Advice::BringBack { platform }, Advice::Restore { platform }]);
+        let advice = notices([
+            RecoveryAdvice::BringBack { platform },
+            RecoveryAdvice::Restore { platform },
+        ]);
         for Notice { message, .. } in [samples(catalogue(platform)), advice].concat() {
             assert!(
                 foreign.iter().all(|command| !message.contains(command)),

@@ -20,7 +20,7 @@ use axolotl_common::{
 };
 use axolotl_registry::{http::RequestFault, signing::SigningFault};
 use axolotl_registry_core::{
-    BackupWarning, DiskWarning, GenesisWait, HistoryWarning, ReportAnswer, Warning,
+    BackupWarning, DiskWarning, FailureReportAnswer, GenesisWait, HistoryWarning, Warning,
     cluster_event::ClusterEvent,
     features::{
         health::{conditions::ChainFault, readiness::Risk},
@@ -28,16 +28,16 @@ use axolotl_registry_core::{
         scaling::types::{LoadTarget, ObserverEvent},
         upgrades::types::{Hold, Setback, UpgradeEvent},
     },
-    instance::Crash,
-    kernel::recovery::{Advice, Lack, Objection, Summary},
-    plan::{Need, QuorumLack, Recovering, SeatChange, Waiting},
-    reason::{Fence, Reason, Removal, Stop},
+    instance::CrashCause,
+    kernel::recovery::{NodeObjection, RecoveryAdvice, RecoveryBlocker, RecoverySummary},
+    plan::{PlanWaitReason, QuorumShortfall, RecoveryProgress, SeatChange, SpawnReason},
+    reason::{DeliberateStop, Fence, NodeStateReason, RemovalReason},
     types::{
         disks::DiskEvent,
-        milestone::{Arithmetic, Milestone, Opening, Staging},
-        node::Leaving,
+        milestone::{BallotReason, RecoveryArithmetic, RecoveryMilestone, StagingProgress},
+        node::DepartureKind,
         platform::Platform,
-        policy::Declaration,
+        policy::ConditionDeclaration,
         refusal::{CallRefusal, LabelOrigin, RecoveryRefusal, RequestFieldFault},
     },
 };
@@ -82,7 +82,7 @@ where
 /// The platform whose advice the page shows.
 const PLATFORM: Platform = Platform::Processes;
 
-fn samples(declarations: Vec<Declaration>) -> Vec<Notice> {
+fn samples(declarations: Vec<ConditionDeclaration>) -> Vec<Notice> {
     declarations.into_iter().map(|one| one.sample).collect()
 }
 
@@ -108,8 +108,8 @@ fn ballot() -> Ballot {
     Ballot { start, attempt: 1 }
 }
 
-fn staging() -> Staging {
-    Staging {
+fn staging() -> StagingProgress {
+    StagingProgress {
         epoch: Epoch(2),
         new_validators: 4,
         new_staged: 1,
@@ -124,13 +124,13 @@ fn tables() -> Vec<Table> {
         table(
             "Why a node is in its state",
             "`reason` of a node in `GET /status`; its text is `detail`, its data `reason_data`.",
-            Reason::VARIANTS,
+            NodeStateReason::VARIANTS,
             reasons(),
         ),
         table(
             "How a node exited",
             "`how` in the data of `exited`.",
-            Crash::VARIANTS,
+            CrashCause::VARIANTS,
             crashes(),
         ),
         Table {
@@ -138,7 +138,7 @@ fn tables() -> Vec<Table> {
             ..table(
                 "What the registry waits for",
                 "`plan` in `GET /status`, and events of the kind `decision`.",
-                Waiting::VARIANTS,
+                PlanWaitReason::VARIANTS,
                 waiting(),
             )
         },
@@ -296,7 +296,7 @@ fn tables() -> Vec<Table> {
         table(
             "Why a node is added",
             "`why` in the data of `node_added`.",
-            Need::VARIANTS,
+            SpawnReason::VARIANTS,
             needs(),
         ),
         table(
@@ -308,13 +308,13 @@ fn tables() -> Vec<Table> {
         table(
             "Why the validators may not change now",
             "`lack` in the data of `quorum`.",
-            QuorumLack::VARIANTS,
+            QuorumShortfall::VARIANTS,
             lacks_of_quorum(),
         ),
         table(
             "Steps of a recovery",
             "`recovery.steps` in `GET /status`, and events of the kind `recovery`.",
-            Milestone::VARIANTS,
+            RecoveryMilestone::VARIANTS,
             milestones(),
         ),
         Table {
@@ -322,26 +322,26 @@ fn tables() -> Vec<Table> {
             ..table(
                 "Where a recovery stands",
                 "`recovery.summary` in `GET /status`.",
-                Summary::VARIANTS,
+                RecoverySummary::VARIANTS,
                 summaries(),
             )
         },
         table(
             "What a recovery lacks",
             "`lack` in the data of `lacking`.",
-            Lack::VARIANTS,
+            RecoveryBlocker::VARIANTS,
             lacks(),
         ),
         table(
             "What an operator might do about a recovery",
             "`recovery.advice` in `GET /status`.",
-            Advice::VARIANTS,
+            RecoveryAdvice::VARIANTS,
             notices([
-                Advice::BringBack { platform: PLATFORM },
-                Advice::AddNodes,
-                Advice::OneRegistry,
-                Advice::KeepEvidence,
-                Advice::Restore { platform: PLATFORM },
+                RecoveryAdvice::BringBack { platform: PLATFORM },
+                RecoveryAdvice::AddNodes,
+                RecoveryAdvice::OneRegistry,
+                RecoveryAdvice::KeepEvidence,
+                RecoveryAdvice::Restore { platform: PLATFORM },
             ]),
         ),
         Table {
@@ -377,11 +377,11 @@ fn tables() -> Vec<Table> {
         table(
             "Responses to a stall report",
             "`code` of the answer to `POST /consensus-failure`.",
-            ReportAnswer::VARIANTS,
+            FailureReportAnswer::VARIANTS,
             notices([
-                ReportAnswer::NoChain,
-                ReportAnswer::Ignored,
-                ReportAnswer::Probing {
+                FailureReportAnswer::NoChain,
+                FailureReportAnswer::Ignored,
+                FailureReportAnswer::Probing {
                     voting: 2,
                     validators: 4,
                     quorum: 3,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axolotl_registry_core::{kernel::planner::permits::Inhibitor, types::remedy::Remedy};
+use axolotl_registry_core::{kernel::planner::permits::Inhibitor, types::remedy::HaltRemedy};
 
 use super::*;
 
@@ -59,20 +59,25 @@ pub(super) fn risks() -> Table {
 pub(super) fn remedies() -> Table {
     let nodes = || vec![super::node(3), super::node(4)];
     let samples = notices([
-        Remedy::SwitchOn {
+        HaltRemedy::SwitchOn {
             zones: ["m1", "m3"].map(|zone| zone.parse().unwrap()).into(),
             any: true,
         },
-        Remedy::RestartNodes { nodes: nodes() },
-        Remedy::StartNodes { nodes: nodes() },
-        Remedy::FreeSpace {
-            places: vec!["m2".to_owned()],
+        HaltRemedy::RestartNodes { nodes: nodes() },
+        HaltRemedy::StartNodes { nodes: nodes() },
+        HaltRemedy::FreeSpace {
+            locations: vec!["m2".to_owned()],
         },
-        Remedy::CheckDisks { nodes: nodes() },
-        Remedy::ChangeRelease { nodes: nodes() },
-        Remedy::AwaitNodes { nodes: nodes() },
-        Remedy::CheckNetwork,
+        HaltRemedy::CheckDisks { nodes: nodes() },
+        HaltRemedy::ChangeRelease { nodes: nodes() },
+        HaltRemedy::AwaitNodes { nodes: nodes() },
+        HaltRemedy::CheckNetwork,
     ]);
     let about = "`readiness.halted.advice` in `GET /status`, beside the advice of a recovery and the reasons for a refused operation.";
-    table("What to do about a halt", about, Remedy::VARIANTS, samples)
+    table(
+        "What to do about a halt",
+        about,
+        HaltRemedy::VARIANTS,
+        samples,
+    )
 }

@@ -3,50 +3,50 @@ use super::*;
 pub(crate) fn milestones() -> Vec<Notice> {
     let (epoch, key) = (Epoch(1), PublicKey([7; 32]));
     notices([
-        Milestone::RecordAdopted { epoch },
-        Milestone::Healed { epoch },
-        Milestone::Over { epoch },
-        Milestone::BallotOpened {
+        RecoveryMilestone::RecordAdopted { epoch },
+        RecoveryMilestone::Healed { epoch },
+        RecoveryMilestone::Completed { epoch },
+        RecoveryMilestone::BallotOpened {
             ballot: ballot(),
             epoch,
-            why: Opening::QuorumLost,
+            why: BallotReason::QuorumLost,
         },
-        Milestone::Renumbered,
-        Milestone::QuorumReturned,
-        Milestone::SealFound,
-        Milestone::SealOrdered(Arithmetic {
+        RecoveryMilestone::Renumbered,
+        RecoveryMilestone::QuorumReturned,
+        RecoveryMilestone::SealFound,
+        RecoveryMilestone::SealOrdered(RecoveryArithmetic {
             epoch,
             validators: 4,
             quorum: 3,
             survivors: 2,
-            shared: 1,
+            min_quorum_overlap: 1,
             margin: 0,
             new_validators: 4,
             new_voting: 4,
             new_quorum: 3,
         }),
-        Milestone::Continued,
-        Milestone::GivenUp {
+        RecoveryMilestone::Continued,
+        RecoveryMilestone::GivenUp {
             unsealed: 3,
             quorum: 3,
         },
-        Milestone::TakenOver { sealed: false },
-        Milestone::NodeSealed {
+        RecoveryMilestone::TakenOver { sealed: false },
+        RecoveryMilestone::NodeSealed {
             node: Some(node(1)),
             key,
             epoch,
             height: Height(90),
         },
-        Milestone::RecordSigned(staging()),
-        Milestone::TakeOverGranted {
+        RecoveryMilestone::RecordSigned(staging()),
+        RecoveryMilestone::TakeOverGranted {
             answering: 3,
             validators: 4,
         },
-        Milestone::SurvivorsTrusted {
+        RecoveryMilestone::SurvivorsTrusted {
             survivors: 2,
             needed: 2,
         },
-        Milestone::LossAccepted {
+        RecoveryMilestone::LossAccepted {
             survivors: 1,
             validators: 4,
             needed: 2,
@@ -56,43 +56,43 @@ pub(crate) fn milestones() -> Vec<Notice> {
 }
 
 pub(crate) fn summaries() -> Vec<Notice> {
-    let objection = |node, why| Objection { node, why };
+    let objection = |node, why| NodeObjection { node, why };
     notices([
-        Summary::AwaitingHeartbeats,
-        Summary::QuorumMissing,
-        Summary::NoBlocks,
-        Summary::UnknownBallot {
+        RecoverySummary::AwaitingHeartbeats,
+        RecoverySummary::QuorumMissing,
+        RecoverySummary::NoBlocks,
+        RecoverySummary::UnknownBallot {
             node: node(1),
             ballot: ballot(),
         },
-        Summary::Unmet {
+        RecoverySummary::Unmet {
             met: 2,
             validators: 4,
             needed: 3,
         },
-        Summary::NewerStore { ballot: ballot() },
-        Summary::NobodyAnswers,
-        Summary::UnfitDisks {
+        RecoverySummary::NewerStore { ballot: ballot() },
+        RecoverySummary::NobodyAnswers,
+        RecoverySummary::UnfitDisks {
             nodes: vec![node(1), node(2)],
             certified: Some(Height(25)),
         },
-        Summary::TooFew {
+        RecoverySummary::TooFew {
             missing: 1,
             absent: vec![node(2), node(3), node(4)],
         },
-        Summary::CountingUnsealed {
+        RecoverySummary::CountingUnsealed {
             unsealed: 2,
             validators: 4,
         },
-        Summary::TakingOver {
+        RecoverySummary::TakingOver {
             epoch: Epoch(1),
             met: 2,
             validators: 4,
             needed: 3,
         },
-        Summary::SealsMissing { missing: 1 },
-        Summary::Lacking {
-            lack: Lack::Replacements { missing: 2 },
+        RecoverySummary::SealsMissing { missing: 1 },
+        RecoverySummary::Lacking {
+            lack: RecoveryBlocker::Replacements { missing: 2 },
             vetoes: vec![objection(
                 node(1),
                 Notice::new(
@@ -101,47 +101,47 @@ pub(crate) fn summaries() -> Vec<Notice> {
                 ),
             )],
         },
-        Summary::Staging {
+        RecoverySummary::Staging {
             staging: staging(),
             refusals: vec![objection(
                 node(5),
                 Notice::new("behind", "its base is block 90, the head is block 80"),
             )],
         },
-        Summary::RecordSigned { epoch: Epoch(2) },
+        RecoverySummary::RecordSigned { epoch: Epoch(2) },
     ])
 }
 
 pub(crate) fn lacks() -> Vec<Notice> {
     notices([
-        Lack::from(RecoveryObstacle::NoStatements),
-        Lack::FinalBlocks {
+        RecoveryBlocker::from(RecoveryObstacle::NoStatements),
+        RecoveryBlocker::FinalBlocks {
             certified: Height(25),
             base: Height(5),
         },
-        Lack::EpochUnsealed { epoch: Epoch(2) },
-        Lack::UnknownRecord {
+        RecoveryBlocker::EpochUnsealed { epoch: Epoch(2) },
+        RecoveryBlocker::UnknownRecord {
             node: node(3),
             epoch: Epoch(2),
         },
-        Lack::Margin {
+        RecoveryBlocker::Margin {
             survivors: 2,
             validators: 4,
             margin: 0,
             needed: 1,
         },
-        Lack::Acknowledgements {
+        RecoveryBlocker::Acknowledgements {
             reachable: 1,
             needed: 2,
         },
-        Lack::Voting {
+        RecoveryBlocker::Voting {
             voting: 2,
             validators: 4,
             quorum: 3,
         },
-        Lack::Replacements { missing: 2 },
-        Lack::RecordSize { bytes: 1 << 20 },
-        Lack::Draft {
+        RecoveryBlocker::Replacements { missing: 2 },
+        RecoveryBlocker::RecordSize { bytes: 1 << 20 },
+        RecoveryBlocker::Draft {
             why: Notice::new("no_handover", "not a recovery record: no handover"),
         },
     ])

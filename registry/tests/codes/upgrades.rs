@@ -11,7 +11,7 @@ pub(crate) fn holds() -> Vec<Notice> {
         Hold::UpgradeNeedsBlocks,
         Hold::UpgradeStopsChain {
             node: node(3),
-            lack: QuorumLack::Restart {
+            lack: QuorumShortfall::Restart {
                 voting: 2,
                 n: 3,
                 quorum: 3,
@@ -48,7 +48,7 @@ pub(crate) fn upgrade_events() -> Vec<Notice> {
 pub(crate) fn setbacks() -> Vec<Notice> {
     notices([
         Setback::ReleaseCrashed {
-            how: Crash::ExitCode { status: 1 },
+            how: CrashCause::ExitCode { status: 1 },
         },
         Setback::ReleaseHangs { seconds: 60 },
         Setback::ReleaseNotVoting { seconds: 60 },

@@ -12,7 +12,9 @@ use axolotl_common::{
     recovery::{Ballot, RegistryStart, StartId},
     tokens::TokenKey,
 };
-use axolotl_registry::runtime::{CHANGE_QUEUE, Crash, Exit, Runtime, RuntimeChange, SpawnSpec};
+use axolotl_registry::runtime::{
+    CHANGE_QUEUE, CrashCause, InstanceExit, Runtime, RuntimeChange, SpawnSpec,
+};
 use axolotl_registry_kubernetes::{KubernetesOptions, KubernetesRuntime, PodTemplate, check};
 use axolotl_registry_runtime::NodeFile;
 use serde_json::json;
@@ -49,8 +51,8 @@ fn spec(number: u64, generation: u64) -> SpawnSpec {
         leader: false,
         observer: false,
         archive: false,
-        home: None,
-        reserved: None,
+        home_machine: None,
+        reserved_zone: None,
         zones: Vec::new(),
         release: None,
     }
@@ -76,7 +78,7 @@ impl Bench {
             runtime,
             heard,
         };
-        bench.hear(|change| *change == RuntimeChange::Look).await;
+        bench.hear(|change| *change == RuntimeChange::Relist).await;
         bench
     }
 
@@ -128,7 +130,7 @@ async fn a_node_is_started_again_on_its_volume_and_removed() {
         .hear(|change| matches!(change, RuntimeChange::Started(found) if found.instance == first))
         .await;
     bench.server.crash("t-node5-g1");
-    let crash = Exit::Crash(Crash::ExitCode { status: 1 });
+    let crash = InstanceExit::Crash(CrashCause::ExitCode { status: 1 });
     bench
         .hear(|change| matches!(change, RuntimeChange::Ended { exit, .. } if *exit == crash))
         .await;
@@ -159,7 +161,10 @@ async fn a_volume_stays_with_a_process_that_may_run() {
     assert_eq!(bench.server.made(), ["t-node5-g1"]);
     let found = bench.runtime.list().await.unwrap();
     assert_eq!(found[0].instance.token, first.token);
-    assert_eq!(found[0].ended, Some(Exit::Crash(Crash::Unseen)));
+    assert_eq!(
+        found[0].ended,
+        Some(InstanceExit::Crash(CrashCause::ExitStatusUnknown))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -174,7 +179,7 @@ async fn a_second_attempt_avoids_a_silent_machine_unless_its_volume_is_placed() 
     }
     // The runtime lists the pods again, and so knows their addresses.
     bench.server.set(|moods| moods.forgets = 1);
-    bench.hear(|change| *change == RuntimeChange::Look).await;
+    bench.hear(|change| *change == RuntimeChange::Relist).await;
     let bound = json!({ "spec": { "volumeName": "volume" } });
     for (number, claim, avoids) in [(5, json!({}), true), (6, bound, false)] {
         bench.server.set(|moods| moods.refuses_pod = true);
@@ -299,7 +304,7 @@ async fn the_lease_names_the_ballot_of_its_last_holder() {
 async fn after_a_gap_everything_is_listed_again() {
     let mut bench = Bench::new().await;
     bench.server.set(|moods| moods.forgets = 1);
-    bench.hear(|change| *change == RuntimeChange::Look).await;
+    bench.hear(|change| *change == RuntimeChange::Relist).await;
     let instance = bench.runtime.spawn(&spec(5, 1)).await.unwrap();
     bench
         .hear(
@@ -408,7 +413,7 @@ async fn an_unschedulable_pod_is_blocked_unless_it_is_young_or_tied_to_its_volum
         bench.server.change(&format!("t-node{number}-data"), &bound);
     }
     bench.server.set(|moods| moods.forgets = 1);
-    bench.hear(|change| *change == RuntimeChange::Look).await;
+    bench.hear(|change| *change == RuntimeChange::Relist).await;
     bench.runtime.list().await.unwrap();
     // Pods are reported in the order of their names.
     let first = bench.blocked(true).await.unwrap();

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use axolotl_common::registry_api::{Heartbeat, Notice};
-use axolotl_registry_core::types::disks::ShortVolume;
+use axolotl_registry_core::types::disks::VolumeToExpand;
 
 use super::*;
 use crate::support::beat;
@@ -18,10 +18,10 @@ fn limited(address: std::net::SocketAddr) -> KubernetesOptions {
     }
 }
 
-fn short(gib: u64) -> ShortVolume {
-    ShortVolume {
+fn short(gib: u64) -> VolumeToExpand {
+    VolumeToExpand {
         node: NodeId::numbered(5),
-        size: Some(gib * GIB / 100 * 97),
+        size_bytes: Some(gib * GIB / 100 * 97),
     }
 }
 

@@ -13,7 +13,7 @@ use std::{fs, time::Duration};
 pub use mutate::mutated;
 
 use axolotl_chain::{
-    Frame, SnapshotAnswer, SnapshotRequest, TrustedBlock,
+    BlockFeedFrame, SnapshotAnswer, SnapshotRequest, TrustedBlock,
     receipt_proof::{self, ReceiptProof},
 };
 use axolotl_client::wallet::Keystore;
@@ -227,7 +227,7 @@ pub const DECODERS: &[Decoder] = &[
     },
     Decoder {
         name: "snapshot-request",
-        covers: &["node/engine/src/sync/copy.rs"],
+        covers: &["node/engine/src/sync/state_sync.rs"],
         samples: samples::snapshot_requests,
         recode: borsh::<SnapshotRequest>,
         is_canonical: false,
@@ -235,8 +235,8 @@ pub const DECODERS: &[Decoder] = &[
     Decoder {
         name: "snapshot-answer",
         covers: &[
-            "node/engine/src/sync/copy.rs",
-            "node/engine/src/sync/copy/session.rs",
+            "node/engine/src/sync/state_sync.rs",
+            "node/engine/src/sync/state_sync/session.rs",
             "node/engine/src/sync/failures.rs",
             "node/chain/src/snapshot_file/format.rs",
         ],
@@ -266,7 +266,7 @@ pub const DECODERS: &[Decoder] = &[
         name: "block-feed",
         covers: &["node/chain/src/feed.rs"],
         samples: samples::feed_frames,
-        recode: |mut bytes| Some(Frame::read(&mut bytes).ok()??.encode()),
+        recode: |mut bytes| Some(BlockFeedFrame::read(&mut bytes).ok()??.encode()),
         is_canonical: false,
     },
     Decoder {

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{Address, B256, Bytes, Log, TxKind, U256};
-use axolotl_chain::{Frame, ServedBlock, SnapshotAnswer, SnapshotRequest};
+use axolotl_chain::{BlockFeedFrame, ServedBlock, SnapshotAnswer, SnapshotRequest};
 use axolotl_client::accounts::Account;
 use axolotl_common::{
     BlockProof, ChainId, ChainRef, CommitCertificate, Epoch, EpochRecord, Fork, ForkActivation,
@@ -447,7 +447,7 @@ pub(crate) fn announcements() -> Vec<Vec<u8>> {
 pub(crate) fn feed_frames() -> Vec<Vec<u8>> {
     let frames = [(true, Vec::new()), (false, vec![served_block()])];
     frames
-        .map(|(is_at_head, blocks)| Frame { is_at_head, blocks }.encode())
+        .map(|(is_at_head, blocks)| BlockFeedFrame { is_at_head, blocks }.encode())
         .into()
 }
 
@@ -605,8 +605,8 @@ pub(crate) fn staged() -> Vec<Vec<u8>> {
 pub(crate) fn promises() -> Vec<Vec<u8>> {
     let lasting = borsh(&Promises {
         provisional: None,
-        met: Some(ballot().start),
-        promised: Some(ballot()),
+        accepted_start: Some(ballot().start),
+        promised_ballot: Some(ballot()),
         generation: 1,
     });
     let appointment = (1_u64, key(1).public(), Epoch(2));

@@ -218,7 +218,7 @@ const EXCEPT: &[(&str, &str)] = &[
         "a record of the node's own with a checksum",
     ),
     (
-        "node/chain/src/copy.rs",
+        "node/chain/src/state_sync.rs",
         "a record of the node's own in a store that checks what it reads",
     ),
     (

@@ -70,7 +70,7 @@ const PURE: [&str; 6] = [
     "model/src",
     "node/consensus/src",
     "node/ledger/src",
-    "node/engine/src/sync/state",
+    "node/engine/src/sync/machine",
     "registry/core/src",
 ];
 const IMPURE: [&str; 14] = [
@@ -314,15 +314,15 @@ const DECIDERS: [&str; 17] = [
     "Agent",
     "Ballot",
     "Core",
-    "Desired",
+    "DesiredCluster",
     "Draft",
     "Driver",
-    "Healing",
+    "RecoveryHandler",
     "BallotState",
-    "Misplaced",
-    "Observed",
+    "RecordRejection",
+    "ObservedCluster",
     "PendingRecord",
-    "Placed",
+    "ValidatedRecord",
     "Promises",
     "Recovery",
     "KernelState",
@@ -520,6 +520,28 @@ fn every_module_of_the_node_has_its_direction() {
         }
     }
     report("a module without an entry in NODE_MODULES", &faults);
+}
+
+/// A rename would otherwise switch a rule off without a failure.
+#[test]
+fn the_listed_pure_modules_and_deciding_types_exist() {
+    let product: Vec<_> = sources().into_iter().filter(reasons::is_product).collect();
+    let is_defined = |name: &str| {
+        let mut lines = product.iter().flat_map(|source| &source.code);
+        lines.any(|code| (names(code, "struct") || names(code, "enum")) && names(code, name))
+    };
+    let is_module = |path: &str| {
+        let path = repository().join(path);
+        path.is_dir() || path.with_extension("rs").is_file()
+    };
+
+    let missing_types = DECIDERS.into_iter().filter(|name| !is_defined(name));
+    let missing_modules = PURE.into_iter().filter(|path| !is_module(path));
+    let missing: Vec<String> = missing_types
+        .chain(missing_modules)
+        .map(str::to_owned)
+        .collect();
+    report("a name in DECIDERS or PURE that does not exist", &missing);
 }
 
 #[test]

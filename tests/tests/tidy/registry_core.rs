@@ -40,10 +40,10 @@ const LAYERS: [&[&str]; 18] = [
 const SIGNING: [&str; 6] = [
     "CoreSettings",
     "AuthoritySigner",
-    "Action::Propose",
-    "Write::Record",
-    "Write::RecoveryRecord",
-    "Write::Learned",
+    "PlanAction::Propose",
+    "StoreWrite::Record",
+    "StoreWrite::RecoveryRecord",
+    "StoreWrite::LearnedRecord",
 ];
 
 /// Returns the crate's product code, each file with its module's path.
@@ -128,6 +128,23 @@ fn the_kernel_imports_no_feature_and_layers_import_downwards() {
         }
     }
     report("an import from a higher layer", &faults);
+}
+
+/// A rename would otherwise switch the next rule off without a failure.
+#[test]
+fn every_listed_way_to_a_signature_is_used_by_the_kernel() {
+    let kernel: Vec<String> = modules()
+        .into_iter()
+        .filter(|(module, _)| module.starts_with("kernel"))
+        .flat_map(|(_, source)| source.code)
+        .collect();
+
+    let unused: Vec<String> = SIGNING
+        .into_iter()
+        .filter(|name| !kernel.iter().any(|code| code.contains(name)))
+        .map(str::to_owned)
+        .collect();
+    report("a name in SIGNING that the kernel does not use", &unused);
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 use std::{ops::RangeInclusive, sync::Arc};
 
-use axolotl_chain::{BlockResults, History, Position, RawBlock, Replacement, Timelines};
+use axolotl_chain::{
+    BlockResults, HistoryVerifier, Position, RawBlock, Timelines, UnverifiedBlock,
+};
 use axolotl_common::{BlockProof, BlockRanges, Height};
 use axolotl_ledger::ChainSpec;
 
@@ -22,7 +24,7 @@ type Entry = (Vec<u8>, BlockProof, BlockResults);
 pub struct PackWriter<'a> {
     archive: &'a Archive,
     line: &'a Timelines,
-    history: History,
+    history: HistoryVerifier,
     /// The blocks that are still to come.
     wanted: RangeInclusive<Height>,
     /// The damaged pack that it writes again, under the same name.
@@ -45,7 +47,7 @@ impl<'a> PackWriter<'a> {
         Self {
             archive,
             line,
-            history: History::new(spec),
+            history: HistoryVerifier::new(spec),
             wanted,
             replaces: None,
             pending: Vec::new(),
@@ -157,7 +159,7 @@ impl<'a> PackWriter<'a> {
 ///
 /// # Errors
 /// When it is missing or damaged, or the storage fails.
-pub fn read_pack(archive: &Archive, pack: &Pack) -> Result<Vec<Replacement>, ArchiveError> {
+pub fn read_pack(archive: &Archive, pack: &Pack) -> Result<Vec<UnverifiedBlock>, ArchiveError> {
     let (name, Pack(named)) = (pack.name(), pack);
     let bytes = archive.read_all(archive.store.download(&name)?)?;
     let is_named = |entries: &Vec<Entry>| {
@@ -173,7 +175,7 @@ pub fn read_pack(archive: &Archive, pack: &Pack) -> Result<Vec<Replacement>, Arc
     let entries = entries
         .filter(is_named)
         .ok_or_else(|| ArchiveError::damaged(&name, "it does not hold the blocks in its name"))?;
-    let block = |(block, proof, results): Entry| Replacement {
+    let block = |(block, proof, results): Entry| UnverifiedBlock {
         block: block.into(),
         proof,
         receipts: Some(results.receipts.into()),

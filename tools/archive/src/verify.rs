@@ -2,13 +2,13 @@
 
 use std::{io::Read, sync::Arc};
 
-use axolotl_chain::{History, Position, Timelines, verify_history, verify_state};
+use axolotl_chain::{HistoryVerifier, Position, Timelines, verify_history, verify_state};
 use axolotl_common::Height;
 use axolotl_ledger::ChainSpec;
 
 use crate::{Archive, ArchiveError, Base, Catalog, Route, read_pack};
 
-type BaseCheck = fn(&Arc<ChainSpec>, &Base, &mut dyn Read) -> Result<History, ArchiveError>;
+type BaseCheck = fn(&Arc<ChainSpec>, &Base, &mut dyn Read) -> Result<HistoryVerifier, ArchiveError>;
 
 /// Verifies objects, and moves those that fail from the catalog to `lost`.
 pub struct Verifier<'a> {
@@ -114,7 +114,7 @@ pub(crate) fn verify_base(
     spec: &Arc<ChainSpec>,
     base: &Base,
     snapshot: &mut dyn Read,
-) -> Result<History, ArchiveError> {
+) -> Result<HistoryVerifier, ArchiveError> {
     let (contents, history) = verify_history(spec, snapshot)
         .map_err(|error| ArchiveError::damaged(&base.name(), error))?;
     let is_described = (history.position().hash, contents.oldest_block())
@@ -127,7 +127,7 @@ fn verify_base_state(
     spec: &Arc<ChainSpec>,
     base: &Base,
     snapshot: &mut dyn Read,
-) -> Result<History, ArchiveError> {
+) -> Result<HistoryVerifier, ArchiveError> {
     if base.holdings.oldest_block == base.height() {
         return verify_base(spec, base, snapshot);
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axolotl_chain::{FollowFault, History, Position, RawBlock, ServedBlock, Timelines};
+use axolotl_chain::{FollowFault, HistoryVerifier, Position, RawBlock, ServedBlock, Timelines};
 use axolotl_common::{Hash, Height};
 use axolotl_ledger::ChainSpec;
 
@@ -29,7 +29,10 @@ pub enum WriteError {
 }
 
 /// Returns the position of a stream's last block, which must belong to the chain on `line`.
-pub(crate) fn position_on(line: &Timelines, history: &History) -> Result<Position, WriteError> {
+pub(crate) fn position_on(
+    line: &Timelines,
+    history: &HistoryVerifier,
+) -> Result<Position, WriteError> {
     // A node may have an adopted block with its certificate, and then shows the record one block later.
     let position = Position {
         timelines: line.up_to(history.height()),
@@ -47,7 +50,7 @@ pub struct SegmentWriter {
     archive: Arc<Archive>,
     spec: Arc<ChainSpec>,
     line: Timelines,
-    history: History,
+    history: HistoryVerifier,
     /// The last block that is stored or pending, with its hash if that is known.
     end: (Height, Option<Hash>),
     /// The same, once a stream has shown it.
@@ -91,7 +94,7 @@ impl SegmentWriter {
         line: Timelines,
         end: (Height, Option<Hash>),
     ) -> Self {
-        let history = History::new(spec.clone());
+        let history = HistoryVerifier::new(spec.clone());
         Self {
             archive,
             spec,
@@ -108,7 +111,7 @@ impl SegmentWriter {
 
     /// Prepares for a new stream, and returns the height from which to ask for it.
     pub fn begin_stream(&mut self) -> Height {
-        self.history = History::new(self.spec.clone());
+        self.history = HistoryVerifier::new(self.spec.clone());
         self.end.0
     }
 

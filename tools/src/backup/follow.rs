@@ -12,7 +12,7 @@ use anyhow::{Context, bail, ensure};
 use axolotl_archive::{
     ArchiveError, Base, Catalog, SegmentWriter, TimelineId, WriteError, compare,
 };
-use axolotl_chain::{Frame, History, Position, Timelines};
+use axolotl_chain::{BlockFeedFrame, HistoryVerifier, Position, Timelines};
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
     BlockRanges, Hash, Height, NodeId, error_chain,
@@ -369,7 +369,7 @@ impl Archiver {
         let mut stream = transfer.reader(100);
         let (mut due, mut is_idle) = (Instant::now() + SEGMENT_INTERVAL / 4, true);
         let mut checked = None::<Instant>;
-        while let Some(frame) = Frame::read(&mut stream)? {
+        while let Some(frame) = BlockFeedFrame::read(&mut stream)? {
             is_idle &= frame.blocks.is_empty();
             for block in frame.blocks {
                 writer.take(block.into())?;
@@ -854,9 +854,12 @@ async fn keep_registry(
 /// Returns the position of a node's head.
 async fn head_of(session: &Session, node: &NodeId) -> anyhow::Result<Position> {
     let mut transfer = session.blocks(node, Height(u64::MAX)).await?;
-    let (mut stream, mut history) = (transfer.reader(100), History::new(session.spec.clone()));
+    let (mut stream, mut history) = (
+        transfer.reader(100),
+        HistoryVerifier::new(session.spec.clone()),
+    );
     loop {
-        let frame = Frame::read(&mut stream)?.context("its stream ended early")?;
+        let frame = BlockFeedFrame::read(&mut stream)?.context("its stream ended early")?;
         for block in frame.blocks {
             history.follow(&block.into())?;
         }

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use anyhow::{Context, bail};
 use axolotl_archive::{ArchiveError, Catalog, Pack, PackWriter, WriteError};
-use axolotl_chain::{BlockResults, Frame, Timelines};
+use axolotl_chain::{BlockFeedFrame, BlockResults, Timelines};
 use axolotl_common::{BlockRanges, Height, NodeId, registry_api::BackupSource};
 
 use super::{session::Session, source};
@@ -140,7 +140,7 @@ async fn from_any<'a>(
 async fn copy(session: &Session, node: &NodeId, writer: &mut PackWriter<'_>) -> anyhow::Result<()> {
     let mut transfer = session.history(node, writer.first()).await?;
     let mut stream = transfer.reader(session.options.cpu_percent);
-    while let Some(frame) = Frame::read(&mut stream)? {
+    while let Some(frame) = BlockFeedFrame::read(&mut stream)? {
         let mut results = BlockResults::read(&mut stream)?
             .ok_or(NoReceipts)?
             .into_iter();
@@ -162,7 +162,7 @@ pub(super) async fn is_unsupported(session: &Session) -> bool {
     let probe = async |node: &NodeId| {
         let mut transfer = session.history(node, Catalog::LATEST).await?;
         let mut stream = transfer.reader(100);
-        Frame::read(&mut stream)?;
+        BlockFeedFrame::read(&mut stream)?;
         anyhow::Ok(BlockResults::read(&mut stream)?.is_some())
     };
     let nodes = source::nodes(&session.registry, &session.options).await;

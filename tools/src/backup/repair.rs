@@ -2,7 +2,7 @@
 
 use anyhow::{Context, anyhow, bail, ensure};
 use axolotl_archive::{ArchiveError, Base, Damage, Finding, Hole, Scrub, SegmentWriter};
-use axolotl_chain::{Frame, RawBlock, Timelines};
+use axolotl_chain::{BlockFeedFrame, RawBlock, Timelines};
 use axolotl_client::output;
 use axolotl_common::{NodeId, error_chain};
 
@@ -213,7 +213,7 @@ impl Repair<'_> {
         );
         let mut transfer = session.blocks(node, writer.begin_stream()).await?;
         let mut stream = transfer.reader(session.options.cpu_percent);
-        while let Some(frame) = Frame::read(&mut stream)? {
+        while let Some(frame) = BlockFeedFrame::read(&mut stream)? {
             for block in frame.blocks.into_iter().map(RawBlock::from) {
                 let height = block.proof.height();
                 writer.take(block)?;

@@ -8,7 +8,7 @@ use std::{collections::VecDeque, env, path::PathBuf, sync::Arc};
 use anyhow::Context;
 use axolotl_archive::{Archive, Base, Catalog, Pack, Route, check_space, read_pack};
 use axolotl_chain::{
-    Chain, GenesisState, Replacement, StorageOptions, Timelines, read_snapshot_blocks,
+    Chain, GenesisState, StorageOptions, Timelines, UnverifiedBlock, read_snapshot_blocks,
     stored::StoredHistory,
 };
 use axolotl_client::output;
@@ -33,7 +33,7 @@ pub(crate) struct ArchivedBlocks {
     /// The blocks in those.
     packed: BlockRanges,
     /// The packs that were read last, with their blocks.
-    open_packs: VecDeque<(Pack, Vec<Replacement>)>,
+    open_packs: VecDeque<(Pack, Vec<UnverifiedBlock>)>,
     /// Each base, the lowest first, with the segments that lead to the next one; and the blocks that these can still give.
     routes: Vec<(Route, BlockRanges)>,
     /// The blocks of each base.
@@ -88,7 +88,7 @@ impl ArchivedBlocks {
         listed
     }
 
-    fn read_packed(&mut self, height: Height) -> Option<Replacement> {
+    fn read_packed(&mut self, height: Height) -> Option<UnverifiedBlock> {
         while self.packed.contains(height) {
             let has_block = |pack: &Pack| {
                 (pack.0.first..=pack.0.last).contains(&height)
@@ -125,7 +125,7 @@ impl ArchivedBlocks {
         SnapshotBlocks::new(stream, holds)
     }
 
-    fn read_base(&mut self, height: Height) -> Option<Replacement> {
+    fn read_base(&mut self, height: Height) -> Option<UnverifiedBlock> {
         // The open one, or else the lowest, which has the fewest blocks to pass over.
         let mut order = self.open.into_iter().chain(0..self.bases.len());
         let index = order.find(|index| self.bases[*index].holds().contains(height))?;
@@ -137,7 +137,7 @@ impl ArchivedBlocks {
             .or_else(|| self.read_base(height))
     }
 
-    fn execute(&mut self, index: usize, height: Height) -> anyhow::Result<Replacement> {
+    fn execute(&mut self, index: usize, height: Height) -> anyhow::Result<UnverifiedBlock> {
         let route = &self.routes[index].0;
         let replay = match self.replay.take().filter(|replay| replay.route == index) {
             Some(replay) => replay,
@@ -162,7 +162,7 @@ impl ArchivedBlocks {
                 chain.importer().replay(&blocks)?;
             }
         }
-        Replacement::read(chain, height)?.context("the segments end too early")
+        UnverifiedBlock::read(chain, height)?.context("the segments end too early")
     }
 
     fn import(&self, route: usize) -> anyhow::Result<Replay> {
@@ -198,7 +198,7 @@ impl StoredHistory for ArchivedBlocks {
         parts.collect()
     }
 
-    fn read(&mut self, height: Height) -> Option<Replacement> {
+    fn read(&mut self, height: Height) -> Option<UnverifiedBlock> {
         if let Some(found) = self.read_packed(height).or_else(|| self.read_base(height)) {
             return Some(found);
         }

@@ -11,7 +11,7 @@ use std::{
     thread,
 };
 
-use axolotl_chain::{Replacement, read_snapshot_blocks, stored::StoredHistory};
+use axolotl_chain::{UnverifiedBlock, read_snapshot_blocks, stored::StoredHistory};
 use axolotl_client::output;
 use axolotl_common::{BlockRanges, Height, error_chain};
 use axolotl_ledger::ChainSpec;
@@ -24,7 +24,7 @@ const WINDOW_BYTES: usize = 48 << 20;
 
 /// Reads a snapshot from its start, and hands its blocks to a function until that returns `false`.
 pub(crate) type Stream =
-    Arc<dyn Fn(&mut dyn FnMut(Vec<Replacement>) -> bool) -> anyhow::Result<()> + Send + Sync>;
+    Arc<dyn Fn(&mut dyn FnMut(Vec<UnverifiedBlock>) -> bool) -> anyhow::Result<()> + Send + Sync>;
 
 /// Returns the stream of a snapshot file.
 pub(crate) fn file_stream(path: PathBuf, spec: Arc<ChainSpec>) -> Stream {
@@ -36,8 +36,8 @@ pub(crate) struct SnapshotBlocks {
     stream: Stream,
     holds: BlockRanges,
     /// The runs of the stream under way.
-    runs: Option<Receiver<Vec<Replacement>>>,
-    window: BTreeMap<Height, Replacement>,
+    runs: Option<Receiver<Vec<UnverifiedBlock>>>,
+    window: BTreeMap<Height, UnverifiedBlock>,
     bytes: usize,
 }
 
@@ -98,7 +98,7 @@ impl StoredHistory for SnapshotBlocks {
         self.holds.clone()
     }
 
-    fn read(&mut self, height: Height) -> Option<Replacement> {
+    fn read(&mut self, height: Height) -> Option<UnverifiedBlock> {
         self.holds.range_containing(height)?;
         if self
             .window

@@ -19,7 +19,7 @@ use axolotl_registry::{
     signing::AuthorityKey,
     store::{self, Store, StoreCopy},
 };
-use axolotl_registry_core::stored::Stored;
+use axolotl_registry_core::stored::StoreContents;
 use axolotl_registry_server::adopt::{appointment_path, read_appointment, set_aside_unused};
 use axolotl_service::{
     http_client::Trust,
@@ -49,7 +49,7 @@ pub struct BackUpArgs {
 }
 
 /// Reads a copy of a registry's store, by way of a new directory.
-pub(crate) fn load_copy(copy: &StoreCopy, directory: &Path) -> anyhow::Result<Stored> {
+pub(crate) fn load_copy(copy: &StoreCopy, directory: &Path) -> anyhow::Result<StoreContents> {
     Store::restore(directory, copy)?;
     Ok(Store::open(directory)?.load()?)
 }

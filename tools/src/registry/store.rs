@@ -19,7 +19,7 @@ use axolotl_registry::{
         transfer::transfer,
     },
 };
-use axolotl_registry_core::{kernel::failover::Witness, stored::Write};
+use axolotl_registry_core::{kernel::failover::Witness, stored::StoreWrite};
 use axolotl_registry_server::{
     adopt::{appointment_path, read_appointment},
     app::create_data_dir,
@@ -131,7 +131,7 @@ async fn init(etcd: &Etcd, args: &SecretArgs) -> anyhow::Result<String> {
     let authority = provide_secrets(args)?;
     exclusively(etcd, move |store| {
         let mut store = store.prepare()?;
-        Ok(store.write(&Write::Authority(authority))?)
+        Ok(store.write(&StoreWrite::Authority(authority))?)
     })
     .await?;
     Ok(format!(

@@ -46,7 +46,7 @@ pub(super) struct Backup {
     pub(super) url: BackupUrl,
     pub(super) spec: Arc<ChainSpec>,
     /// File with the genesis document.
-    pub(super) genesis: PathBuf,
+    pub(super) genesis_file: PathBuf,
     /// The registry's backup. A bare snapshot has none. An archive is accepted without one if the
     /// site's own registry survives.
     pub(super) registry: Option<RegistryBackup>,
@@ -61,7 +61,7 @@ pub(super) struct RegistryBackup {
     pub(super) encrypted: Vec<u8>,
     pub(super) contents: Contents,
     /// The authority key, if the backup includes it.
-    pub(super) key: Option<KeyPair>,
+    pub(super) authority_key: Option<KeyPair>,
 }
 
 /// Where a backup has the chain's state and blocks.
@@ -75,7 +75,7 @@ enum BackupBlocks {
 }
 
 /// A verified part of a backup: a snapshot, and the blocks that lead from it to block `end`.
-pub(super) struct Span {
+pub(super) struct VerifiedSpan {
     pub(super) end: Position,
     /// The archive's base and segments. `None` for a snapshot file, whose state is that of `end`.
     route: Option<Route>,
@@ -189,7 +189,7 @@ impl Backup {
         Ok(Self {
             url: BackupUrl::Directory(snapshot.clone()),
             spec,
-            genesis: genesis.to_owned(),
+            genesis_file: genesis.to_owned(),
             registry: None,
             blocks: BackupBlocks::Single { snapshot, holdings },
             listed_at: Instant::now(),
@@ -215,7 +215,7 @@ impl Backup {
             anyhow::Ok(RegistryBackup {
                 encrypted: file,
                 contents,
-                key,
+                authority_key: key,
             })
         };
 
@@ -251,7 +251,7 @@ impl Backup {
             registry,
             spec: listed.genesis(&genesis).with_context(name)?,
             url,
-            genesis,
+            genesis_file: genesis,
             blocks: BackupBlocks::Archive(listed.into()),
             listed_at: Instant::now(),
         })
@@ -261,14 +261,14 @@ impl Backup {
     ///
     /// If that archive cannot be read or belongs to another chain, this warns and returns `None`,
     /// so that the restore can go on.
-    pub(super) fn other_archive(
+    pub(super) fn open_destination_archive(
         &self,
         args: &RestoreArgs,
         startup: &Startup,
         sources: &Sources,
     ) -> Option<Self> {
         let setting = |name| startup.plan.text(Role::Registry, name);
-        let destination = setting("BACKUP_URL").filter(|url| !self.is_at(url))?;
+        let destination = setting("BACKUP_URL").filter(|url| !self.is_archive_at(url))?;
 
         // The flags give access to the source of the restore, so here the settings come first.
         let setting_or_flag =
@@ -290,7 +290,7 @@ impl Backup {
             Ok(Self {
                 url,
                 spec: Arc::clone(&self.spec),
-                genesis: self.genesis.clone(),
+                genesis_file: self.genesis_file.clone(),
                 registry: None,
                 blocks: BackupBlocks::Archive(listed.into()),
                 listed_at: Instant::now(),
@@ -341,7 +341,7 @@ impl Backup {
     }
 
     /// Returns whether this is the archive to which a registry with this `BACKUP_URL` writes.
-    pub(super) fn is_at(&self, url: &str) -> bool {
+    pub(super) fn is_archive_at(&self, url: &str) -> bool {
         self.is_archive()
             && absolute_url(Path::new(url)).is_ok_and(|url| url.to_string() == self.url.to_string())
     }
@@ -384,11 +384,11 @@ impl Backup {
 
     /// Verifies and returns the span that ends nearest to `target`, but not above it, on the chain
     /// with these timelines.
-    pub(super) fn span(
+    pub(super) fn verify_span(
         &mut self,
         timelines: &Timelines,
         target: Height,
-    ) -> anyhow::Result<Option<Span>> {
+    ) -> anyhow::Result<Option<VerifiedSpan>> {
         Ok(match &mut self.blocks {
             BackupBlocks::Archive(listed) => {
                 let verified = listed
@@ -397,7 +397,7 @@ impl Backup {
                 for error in listed.lost.drain(..) {
                     output::note(&format!("warning: {error}"));
                 }
-                verified.map(|(route, end)| Span {
+                verified.map(|(route, end)| VerifiedSpan {
                     end,
                     route: Some(route),
                 })
@@ -406,7 +406,7 @@ impl Backup {
                 let position = &holdings.position;
                 let is_usable = position.height <= target
                     && timelines.includes_state_of(&position.timelines, position.height);
-                is_usable.then(|| Span {
+                is_usable.then(|| VerifiedSpan {
                     end: position.clone(),
                     route: None,
                 })
@@ -445,7 +445,7 @@ impl Backup {
     }
 
     /// Imports the snapshot at which a span starts into a new chain.
-    pub(super) fn load_base(&self, span: &Span, chain: &Chain) -> anyhow::Result<()> {
+    pub(super) fn load_base(&self, span: &VerifiedSpan, chain: &Chain) -> anyhow::Result<()> {
         match (&self.blocks, &span.route) {
             (BackupBlocks::Archive(listed), Some(route)) => {
                 listed.archive.read_base(&route.base, |snapshot| {
@@ -461,7 +461,7 @@ impl Backup {
     }
 
     /// Executes the blocks of a span on a chain that [`Self::load_base`] has prepared.
-    pub(super) fn replay(&self, span: &Span, chain: &Chain) -> anyhow::Result<()> {
+    pub(super) fn replay(&self, span: &VerifiedSpan, chain: &Chain) -> anyhow::Result<()> {
         let (BackupBlocks::Archive(listed), Some(route)) = (&self.blocks, &span.route) else {
             return Ok(());
         };
@@ -472,7 +472,7 @@ impl Backup {
 
     /// Fails if the archive has grown since it was opened, which shows that the old site still
     /// runs. Waits long enough for a running archiver to add blocks.
-    pub(super) async fn ensure_still(&self) -> anyhow::Result<()> {
+    pub(super) async fn ensure_not_growing(&self) -> anyhow::Result<()> {
         let BackupBlocks::Archive(listed) = &self.blocks else {
             return Ok(());
         };

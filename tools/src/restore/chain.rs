@@ -18,8 +18,8 @@ use axolotl_ledger::ChainSpec;
 use axolotl_storage::genesis_file::GenesisHead;
 
 use super::{
-    history::{self, Readable},
-    pipeline::Restore,
+    history::{self, ReadableSources},
+    pipeline::PlannedRestore,
     planning::StateSource,
 };
 use crate::{
@@ -28,19 +28,19 @@ use crate::{
 };
 
 /// The files from which the chain is assembled, besides the backup.
-pub(super) struct Inputs {
-    pub(super) genesis: PathBuf,
+pub(super) struct ChainInputs {
+    pub(super) genesis_file: PathBuf,
     pub(super) genesis_head: GenesisHead,
     pub(super) spec: Arc<ChainSpec>,
     /// Data directory of the node that supplies the state. `None` if the backup supplies it.
-    pub(super) disk: Option<PathBuf>,
+    pub(super) state_disk: Option<PathBuf>,
 }
 
-impl Inputs {
+impl ChainInputs {
     /// Locates the genesis and the disk that the plan takes the state from.
-    pub(super) fn of(restore: &Restore<'_>) -> anyhow::Result<Self> {
+    pub(super) fn of(restore: &PlannedRestore<'_>) -> anyhow::Result<Self> {
         let disk = match restore.plan.state_disk() {
-            Some(disk) if disk.is_in_site => Some(restore.site.disk(&disk.name, restore.work)?),
+            Some(disk) if disk.is_in_site => Some(restore.site.disk(&disk.name, restore.work_dir)?),
             Some(disk) => Some(std::path::absolute(&disk.name)?),
             None => None,
         };
@@ -48,10 +48,10 @@ impl Inputs {
         let genesis = restore.survey.genesis_file(disk.as_deref())?;
         let (genesis_head, spec) = genesis_of(&genesis)?;
         Ok(Self {
-            genesis,
+            genesis_file: genesis,
             genesis_head,
             spec,
-            disk,
+            state_disk: disk,
         })
     }
 
@@ -59,9 +59,9 @@ impl Inputs {
     /// last block, and the blocks from `oldest` on, which are read from `history_sources`.
     pub(super) fn assemble(
         &self,
-        restore: &Restore<'_>,
+        restore: &PlannedRestore<'_>,
         directory: &Path,
-        history_sources: &Readable,
+        history_sources: &ReadableSources,
         oldest: Height,
     ) -> anyhow::Result<Chain> {
         let end = &restore.plan.end;
@@ -73,19 +73,19 @@ impl Inputs {
         let chain = Chain::open(
             directory,
             Arc::clone(&self.spec),
-            GenesisState::File(self.genesis.clone()),
+            GenesisState::File(self.genesis_file.clone()),
             StorageOptions::default(),
             &mut |_| {},
         )?;
 
         // The open node holds the lock of its directory, so it cannot start while it is being read.
-        let node = match &self.disk {
+        let node = match &self.state_disk {
             Some(path) => Some(StoppedNode::open(path, &node_password(&restore.startup))?),
             None => None,
         };
         let backup = restore.survey.backup.as_ref();
-        match (&node, backup, &restore.plan.state) {
-            (Some(node), ..) => copy_state(&node.chain, &chain, restore.work)?,
+        match (&node, backup, &restore.plan.state_source) {
+            (Some(node), ..) => copy_state(&node.chain, &chain, restore.work_dir)?,
             (None, Some(backup), Some(StateSource::Backup(span))) => {
                 backup.load_base(span, &chain)?;
                 backup.replay(span, &chain)?;
@@ -103,7 +103,9 @@ impl Inputs {
 
         // The open node also has the blocks that it has regained from its consensus log.
         if let Some(node) = &node {
-            sources.0.insert(0, history::OfChain::boxed(&node.chain));
+            sources
+                .0
+                .insert(0, history::OpenChainHistory::boxed(&node.chain));
         }
         history::load(&chain, &mut sources, oldest)?;
 

@@ -20,13 +20,14 @@ use axolotl_settings::{Role, Sources, saved::SavedSettings};
 use super::{
     RestoreArgs,
     new_site::UnapprovedRestart,
-    settings::lacking,
+    settings::omitted_settings,
     trees::{copy_tree, names_in},
 };
 use crate::{local::home::WORK, snapshot::restart::read_json, up::staging::Staging};
 
 /// The chart's values for `--old-site-is-off` and `--accept-data-loss`.
-pub(super) const CONSENTS: [&str; 2] = ["restore.oldSiteIsOff=true", "restore.acceptDataLoss=true"];
+pub(super) const HELM_CONSENTS: [&str; 2] =
+    ["restore.oldSiteIsOff=true", "restore.acceptDataLoss=true"];
 /// The file in the work directory that stands in for `AUTHORITY_KEY_FILE`.
 const AUTHORITY_KEY_COPY: &str = "authority_key";
 
@@ -36,7 +37,7 @@ pub(super) fn check_consents(args: &RestoreArgs) -> anyhow::Result<()> {
         args.old_site_is_off && args.accept_data_loss,
         Usage(format!(
             "nothing was restored; to accept this plan, run `helm uninstall`, and install again with --set {}",
-            CONSENTS.join(",")
+            HELM_CONSENTS.join(",")
         ))
     );
     Ok(())
@@ -44,7 +45,10 @@ pub(super) fn check_consents(args: &RestoreArgs) -> anyhow::Result<()> {
 
 /// Explains in the Job's log how to continue a restart that has failed with `error` after its
 /// record was signed. Writes nothing if no record is signed yet.
-pub(super) fn explain(error: &anyhow::Error, staging: &Staging) -> anyhow::Result<()> {
+pub(super) fn explain_failed_restart(
+    error: &anyhow::Error,
+    staging: &Staging,
+) -> anyhow::Result<()> {
     let Some(signed) = staging.restart()? else {
         return Ok(());
     };
@@ -67,7 +71,7 @@ pub(super) fn check_settings(saved: &SavedSettings, sources: &Sources) -> anyhow
         "SPARE_NODES" => format!("{name} (in Helm, nodes.spares)"),
         _ => format!("{name} (in Helm, settings.{})", name.to_lowercase()),
     };
-    let missing: Vec<String> = lacking(saved, sources)
+    let missing: Vec<String> = omitted_settings(saved, sources)
         .into_iter()
         .map(with_helm_name)
         .collect();
@@ -123,7 +127,7 @@ impl MountedClaims {
     ///
     /// The home is inside node1's claim. A staged validator therefore outlives a Job that fails for
     /// lack of approvals, and can be moved into place without a copy.
-    pub(super) fn direct(&self, args: &mut RestoreArgs, sources: &mut Sources) {
+    pub(super) fn adjust_arguments(&self, args: &mut RestoreArgs, sources: &mut Sources) {
         const KEY_SETTING: &str = "AUTHORITY_KEY_FILE";
         let home = self.node.join(WORK);
         let path_setting = |name: &str| {
@@ -147,7 +151,7 @@ impl MountedClaims {
     }
 
     /// Undoes an interrupted run, and checks that the claims are empty.
-    pub(super) fn open(&self, staging: &Staging) -> anyhow::Result<()> {
+    pub(super) fn prepare(&self, staging: &Staging) -> anyhow::Result<()> {
         self.roll_back(&staging.node(&NodeId::numbered(1)))?;
         self.check_empty()
     }

@@ -10,8 +10,8 @@ use axolotl_client::output::{self, Usage};
 
 use super::{
     RestoreArgs,
-    pipeline::{self, Prepared},
-    target::Target,
+    pipeline::{self, PreparedRestore},
+    target::RestoreTarget,
 };
 use crate::{
     backup::{
@@ -83,13 +83,13 @@ pub async fn run(
         authority_key: flags.authority_key,
         ..RestoreArgs::default()
     };
-    let target = Target::EmptyHome(startup.clone().into());
-    let Prepared {
+    let target = RestoreTarget::EmptyHome(startup.clone().into());
+    let PreparedRestore {
         report, history, ..
     } = Box::pin(pipeline::run(&args, &target, &mut settings, &environment)).await?;
 
     if let Some(report) = report {
-        output::note(&report.continuation());
+        output::note(&report.restart_summary());
         output::note(NOT_RESTORED);
         if args.genesis.is_some() {
             output::note(NOT_RESTORED_WITHOUT_REGISTRY);

@@ -13,8 +13,8 @@ use std::{
 
 use anyhow::{Context, anyhow, ensure};
 use axolotl_chain::{
-    Backfill, Chain, Replacement, StorageError,
-    stored::{KeptBlocks, StoredHistory},
+    Backfill, Chain, StorageError, UnverifiedBlock,
+    stored::{StoppedNodeBlocks, StoredHistory},
 };
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
@@ -31,11 +31,11 @@ use tokio::{
 
 use super::{
     backup::Backup,
-    pipeline::Restore,
+    pipeline::PlannedRestore,
     site,
-    sources::{Location, Source},
-    survey::Survey,
-    target::Target,
+    sources::{HistorySource, SourceLocation},
+    survey::RestoreSurvey,
+    target::RestoreTarget,
 };
 use crate::{
     backup::single::CLEAR,
@@ -57,14 +57,14 @@ const INTERRUPTED_MESSAGE: &str = "interrupted; keep the backup and the old disk
 
 /// Several sources of one chain's blocks. A block is read from the first source that has it with
 /// its receipts, or without receipts if no source has them.
-pub(super) struct Joined(pub(super) Vec<Box<dyn StoredHistory>>);
+pub(super) struct JoinedHistory(pub(super) Vec<Box<dyn StoredHistory>>);
 
-impl StoredHistory for Joined {
+impl StoredHistory for JoinedHistory {
     fn holds(&self) -> BlockRanges {
         self.0.iter().map(|source| source.holds()).collect()
     }
 
-    fn read(&mut self, height: Height) -> Option<Replacement> {
+    fn read(&mut self, height: Height) -> Option<UnverifiedBlock> {
         let mut without_receipts = None;
         for block in self.0.iter_mut().filter_map(|source| source.read(height)) {
             if block.receipts.is_some() {
@@ -77,25 +77,25 @@ impl StoredHistory for Joined {
 }
 
 /// The blocks of an open chain, including those that it has regained from its consensus log.
-pub(super) struct OfChain(Chain);
+pub(super) struct OpenChainHistory(Chain);
 
-impl OfChain {
+impl OpenChainHistory {
     pub(super) fn boxed(chain: &Chain) -> Box<dyn StoredHistory> {
         Box::new(Self(chain.clone()))
     }
 }
 
-impl StoredHistory for OfChain {
+impl StoredHistory for OpenChainHistory {
     fn holds(&self) -> BlockRanges {
         BlockRanges::of(self.0.oldest_block(), self.0.head().height())
     }
 
-    fn read(&mut self, height: Height) -> Option<Replacement> {
-        Replacement::read(&self.0, height).ok().flatten()
+    fn read(&mut self, height: Height) -> Option<UnverifiedBlock> {
+        UnverifiedBlock::read(&self.0, height).ok().flatten()
     }
 }
 
-/// Returns the consecutive blocks of `blocks` from `floor` up to the first gap. A block is proven
+/// Returns the consecutive blocks of `promised_blocks` from `floor` up to the first gap. A block is proven
 /// by the one above it, so a node can fetch nothing below a gap.
 fn contiguous_from(floor: Height, blocks: &BlockRanges) -> BlockRanges {
     match blocks.range_containing(floor) {
@@ -115,7 +115,7 @@ impl StoredHistory for FilteredHistory {
         self.source.holds().intersection(&self.planned_blocks)
     }
 
-    fn read(&mut self, height: Height) -> Option<Replacement> {
+    fn read(&mut self, height: Height) -> Option<UnverifiedBlock> {
         self.planned_blocks.range_containing(height)?;
         self.source.read(height)
     }
@@ -124,19 +124,19 @@ impl StoredHistory for FilteredHistory {
 /// The history sources of a plan, ready to be opened: each disk of the site is resolved to a
 /// directory.
 #[derive(Clone)]
-pub(super) struct Readable(Vec<Source>);
+pub(super) struct ReadableSources(Vec<HistorySource>);
 
-impl Readable {
+impl ReadableSources {
     /// Returns the backups and the disks outside the site, which no restored node will run on.
-    fn outside_site(restore: &Restore<'_>) -> Self {
-        let mut sources = restore.history.sources.clone();
-        sources.retain(|source| !matches!(source.location, Location::SiteDisk { .. }));
+    fn outside_site(restore: &PlannedRestore<'_>) -> Self {
+        let mut sources = restore.history_sources.sources.clone();
+        sources.retain(|source| !matches!(source.location, SourceLocation::SiteDisk { .. }));
         Self(sources)
     }
 
     /// Returns all sources of a restart. `state_disk` is the directory of the disk with the state.
     pub(super) fn of_restart(
-        restore: &Restore<'_>,
+        restore: &PlannedRestore<'_>,
         state_disk: Option<&Path>,
     ) -> anyhow::Result<Self> {
         let state_label = restore.plan.state_disk().map(|disk| &disk.name);
@@ -145,17 +145,23 @@ impl Readable {
         let needs_copies = restore.site.home().is_none();
 
         let mut readable = Vec::new();
-        for mut source in restore.history.sources.iter().cloned() {
+        for mut source in restore.history_sources.sources.iter().cloned() {
             let directory = match (&source.location, state_disk) {
-                (Location::SiteDisk { label }, Some(directory)) if Some(label) == state_label => {
+                (SourceLocation::SiteDisk { label }, Some(directory))
+                    if Some(label) == state_label =>
+                {
                     Some(directory.to_owned())
                 }
-                (Location::SiteDisk { .. }, _) if needs_copies && source.is_redundant => continue,
-                (Location::SiteDisk { label }, _) => Some(restore.site.disk(label, restore.work)?),
-                (Location::Directory(path), _) => Some(std::path::absolute(path)?),
+                (SourceLocation::SiteDisk { .. }, _) if needs_copies && source.is_redundant => {
+                    continue;
+                }
+                (SourceLocation::SiteDisk { label }, _) => {
+                    Some(restore.site.disk(label, restore.work_dir)?)
+                }
+                (SourceLocation::Directory(path), _) => Some(std::path::absolute(path)?),
                 _ => None,
             };
-            source.location = directory.map_or(source.location, Location::Directory);
+            source.location = directory.map_or(source.location, SourceLocation::Directory);
             readable.push(source);
         }
         Ok(Self(readable))
@@ -163,7 +169,7 @@ impl Readable {
 
     /// Opens the sources. A source that cannot be opened is left out with a warning, because others
     /// may have its blocks. If none does, the restored chain reports those blocks as missing.
-    pub(super) fn open(&self, restore: &Restore<'_>) -> Joined {
+    pub(super) fn open(&self, restore: &PlannedRestore<'_>) -> JoinedHistory {
         let opened = self.0.iter().filter_map(|source| {
             open_source(source, restore)
                 .inspect_err(|error| {
@@ -171,19 +177,19 @@ impl Readable {
                 })
                 .ok()
         });
-        Joined(opened.collect())
+        JoinedHistory(opened.collect())
     }
 
     /// Returns the paths of the snapshots and directories, in the order in which to read them:
     /// redundant sources last, and otherwise the one with the highest block first. Nodes fetch from
     /// the top down, so a reader that started with lower blocks would wait in vain for requests.
     fn paths(&self) -> Vec<&PathBuf> {
-        let mut sources: Vec<&Source> = self.0.iter().collect();
+        let mut sources: Vec<&HistorySource> = self.0.iter().collect();
         sources.sort_by_key(|source| (source.is_redundant, Reverse(source.blocks.last())));
         let paths = sources
             .into_iter()
             .filter_map(|source| match &source.location {
-                Location::Directory(path) | Location::Snapshot(path, _) => Some(path),
+                SourceLocation::Directory(path) | SourceLocation::Snapshot(path, _) => Some(path),
                 _ => None,
             });
         paths.collect()
@@ -191,20 +197,25 @@ impl Readable {
 }
 
 /// Returns the archive at a location, if it is one.
-fn archive_at<'a>(location: &Location, survey: &'a Survey) -> Option<&'a Backup> {
+fn archive_at<'a>(location: &SourceLocation, survey: &'a RestoreSurvey) -> Option<&'a Backup> {
     match location {
-        Location::SourceArchive => survey.backup.as_ref(),
-        Location::DestinationArchive => survey.destination.as_ref(),
+        SourceLocation::SourceArchive => survey.backup.as_ref(),
+        SourceLocation::DestinationArchive => survey.destination_archive.as_ref(),
         _ => None,
     }
 }
 
 /// Opens a source for reading the blocks that it has of the planned chain.
-fn open_source(source: &Source, restore: &Restore<'_>) -> anyhow::Result<Box<dyn StoredHistory>> {
+fn open_source(
+    source: &HistorySource,
+    restore: &PlannedRestore<'_>,
+) -> anyhow::Result<Box<dyn StoredHistory>> {
     let planned_blocks = source.blocks.clone();
     let history: Box<dyn StoredHistory> = match &source.location {
-        Location::Directory(path) => Box::new(KeptBlocks::open(path, restore.survey.origin())?),
-        Location::Snapshot(path, spec) => {
+        SourceLocation::Directory(path) => {
+            Box::new(StoppedNodeBlocks::open(path, restore.survey.origin())?)
+        }
+        SourceLocation::Snapshot(path, spec) => {
             let stream = file_stream(path.clone(), Arc::clone(spec));
             Box::new(SnapshotBlocks::new(stream, planned_blocks.clone()))
         }
@@ -219,57 +230,59 @@ fn open_source(source: &Source, restore: &Restore<'_>) -> anyhow::Result<Box<dyn
 }
 
 /// The blocks that a chain starts without, and the sources that have them.
-pub(super) struct Deferred {
+pub(super) struct DeferredHistory {
     /// The deferred blocks that the plan has promised. The restore fails if they do not come back.
-    pub(super) blocks: BlockRanges,
-    sources: Readable,
+    pub(super) promised_blocks: BlockRanges,
+    sources: ReadableSources,
 }
 
-impl Deferred {
+impl DeferredHistory {
     /// Returns the deferred history of a chain that continues on its surviving validators. No block
     /// is promised, but the nodes get those that they lack and a source outside the site has.
-    pub(super) fn of_survivors(restore: &Restore<'_>) -> Self {
+    pub(super) fn of_survivors(restore: &PlannedRestore<'_>) -> Self {
         Self {
-            blocks: BlockRanges::default(),
-            sources: Readable::outside_site(restore),
+            promised_blocks: BlockRanges::default(),
+            sources: ReadableSources::outside_site(restore),
         }
     }
 
     /// Returns the deferred history of a restart: the oldest blocks, up to the first one that
     /// cannot be served after the start.
-    pub(super) fn of_restart(restore: &Restore<'_>, sources: &Readable) -> Self {
+    pub(super) fn of_restart(restore: &PlannedRestore<'_>, sources: &ReadableSources) -> Self {
         let backup_url = restore.startup.plan.text(Role::Registry, "BACKUP_URL");
-        let is_served_later = |source: &Source| match archive_at(&source.location, &restore.survey)
-        {
-            // An archive is served by this command if it starts the chain, or by the archiver if
-            // the chain goes on writing to that archive.
-            Some(archive) => {
-                restore.target.is_started() || backup_url.is_some_and(|url| archive.is_at(url))
-            }
-            // Old disks cannot be read later: the registry's pod does not mount the disks of the
-            // restore Job, and the playbooks move them away.
-            None if matches!(restore.target, Target::Claims(_)) => {
-                matches!(source.location, Location::Snapshot(..))
-            }
-            None => true,
-        };
+        let is_served_later =
+            |source: &HistorySource| match archive_at(&source.location, &restore.survey) {
+                // An archive is served by this command if it starts the chain, or by the archiver if
+                // the chain goes on writing to that archive.
+                Some(archive) => {
+                    restore.target.starts_chain()
+                        || backup_url.is_some_and(|url| archive.is_archive_at(url))
+                }
+                // Old disks cannot be read later: the registry's pod does not mount the disks of the
+                // restore Job, and the playbooks move them away.
+                None if matches!(restore.target, RestoreTarget::Claims(_)) => {
+                    matches!(source.location, SourceLocation::Snapshot(..))
+                }
+                None => true,
+            };
         let mut later_sources = sources.clone();
         later_sources.0.retain(is_served_later);
 
-        let is_archive = |source: &Source| archive_at(&source.location, &restore.survey).is_some();
+        let is_archive =
+            |source: &HistorySource| archive_at(&source.location, &restore.survey).is_some();
         let (archives, files) = later_sources.0.iter().cloned().partition(is_archive);
-        let in_archives = Readable(archives).open(restore).holds();
+        let in_archives = ReadableSources(archives).open(restore).holds();
 
         // If the archives reach down to the oldest block, defer only their blocks. The few blocks
         // above them are then loaded before the start, and the archiver can finish on its own.
-        let oldest = restore.history.oldest_block();
+        let oldest = restore.history_sources.oldest_block();
         let deferrable = if in_archives.contains(oldest) {
             in_archives
         } else {
-            in_archives.union(&Readable(files).open(restore).holds())
+            in_archives.union(&ReadableSources(files).open(restore).holds())
         };
         Self {
-            blocks: contiguous_from(oldest, &deferrable),
+            promised_blocks: contiguous_from(oldest, &deferrable),
             sources: later_sources,
         }
     }
@@ -282,7 +295,7 @@ impl Deferred {
         new: impl Fn() -> anyhow::Result<PathBuf>,
     ) -> anyhow::Result<()> {
         for source in &mut self.sources.0 {
-            if let Location::Directory(disk) = &mut source.location
+            if let SourceLocation::Directory(disk) = &mut source.location
                 && let Ok(inside) = disk.strip_prefix(old)
             {
                 *disk = new()?.join(inside);
@@ -302,8 +315,8 @@ impl Deferred {
     }
 
     /// Opens the sources, which must have been moved to their final paths by now.
-    pub(super) fn open(self, restore: &Restore<'_>) -> Pending {
-        Pending {
+    pub(super) fn open(self, restore: &PlannedRestore<'_>) -> HistoryDelivery {
+        HistoryDelivery {
             sources: self.sources.open(restore),
             deferred: self,
             work: None,
@@ -312,17 +325,17 @@ impl Deferred {
 }
 
 /// Deferred history with its sources open, which this command serves once the chain runs.
-pub(super) struct Pending {
-    sources: Joined,
-    deferred: Deferred,
+pub(super) struct HistoryDelivery {
+    sources: JoinedHistory,
+    deferred: DeferredHistory,
     /// Keeps the temporary copies of Docker volumes from being deleted while they are served.
     work: Option<TempDir>,
 }
 
-impl Pending {
+impl HistoryDelivery {
     /// Takes over the directory for temporary files. The directory is deleted at once, unless a
     /// source is inside it, as the copy of a Docker volume is.
-    pub(super) fn keeping(mut self, work: TempDir) -> Self {
+    pub(super) fn with_work_directory(mut self, work: TempDir) -> Self {
         let paths = self.deferred.sources.paths();
         let contains_source = paths.iter().any(|path| path.starts_with(work.path()));
         self.work = contains_source.then_some(work);
@@ -335,7 +348,8 @@ impl Pending {
             return Ok(());
         }
 
-        let registry = site::operator(startup, sources).context("its registry is not running");
+        let registry =
+            site::registry_client(startup, sources).context("its registry is not running");
         let served = async { self.serve(&registry?).await };
 
         // Starting the chain has installed handlers for both signals, and tokio never removes them.
@@ -353,7 +367,7 @@ impl Pending {
     /// Does the work of [`Self::deliver`]. Fails if a promised block is still missing afterwards.
     async fn serve(self, registry: &RegistryClient) -> anyhow::Result<()> {
         let reader = HistoryReader::new(registry, None);
-        let promised = self.deferred.blocks;
+        let promised = self.deferred.promised_blocks;
 
         let missing = reader.ask().await?.missing;
         let to_serve = missing.intersection(&self.sources.holds());
@@ -435,9 +449,9 @@ pub(super) fn load(
     let bar = output::long_bar(top.0.saturating_sub(floor.0)).with_finish(CLEAR);
     loop {
         // Blocks that are in the chain's own block log need not be read from the source.
-        while backfill.take_own(floor)? {}
+        while backfill.add_logged_blocks(floor)? {}
         bar.set_position(top.0 - chain.oldest_block().0);
-        let Some(heights) = backfill.wanted(MAX_BATCH_BLOCKS, floor) else {
+        let Some(heights) = backfill.heights_to_fetch(MAX_BATCH_BLOCKS, floor) else {
             return Ok(());
         };
 

@@ -32,12 +32,12 @@ use crate::{
 };
 
 /// The authority key that signs the restart record, with its appointment if it has one.
-pub(super) struct Signer {
+pub(super) struct RestartSigner {
     pub(super) key: AuthorityKey,
     pub(super) appointment: Option<Appointment>,
 }
 
-/// A staged restart that lacks only the approvals of offline keys. The files `record` and `genesis`
+/// A staged restart that lacks only the approvals of offline keys. The files `record` and `genesis_file`
 /// stay until the restart is finished or discarded.
 #[derive(Clone, Debug, Serialize, thiserror::Error)]
 #[error(
@@ -62,19 +62,19 @@ pub(super) struct NewSite<'a> {
     pub(super) startup: &'a Startup,
     pub(super) staging: &'a Staging,
     pub(super) spec: &'a ChainSpec,
-    pub(super) genesis: &'a Path,
+    pub(super) genesis_file: &'a Path,
     pub(super) genesis_head: &'a GenesisHead,
     /// Directory with the verified chain. It is not read once the record is signed.
-    pub(super) chain: &'a Path,
+    pub(super) chain_directory: &'a Path,
     /// Hash of the chain's last block, above which the restart record takes effect.
-    pub(super) base: Hash,
+    pub(super) base_hash: Hash,
     /// Number of validators, if a particular number was requested.
-    pub(super) nodes: Option<usize>,
+    pub(super) requested_validators: Option<usize>,
     /// Number of validators if none was requested.
-    pub(super) default_nodes: usize,
+    pub(super) default_validators: usize,
     /// Number of the new epoch, if the plan fixes it.
     pub(super) epoch: Option<u64>,
-    pub(super) signer: &'a Signer,
+    pub(super) signer: &'a RestartSigner,
 }
 
 impl NewSite<'_> {
@@ -107,7 +107,7 @@ impl NewSite<'_> {
         let password = node_password(self.startup);
         staging.remove()?;
 
-        let count = self.nodes.unwrap_or(self.default_nodes);
+        let count = self.requested_validators.unwrap_or(self.default_validators);
         let mut validators = Vec::new();
         for node_id in (1..).map(NodeId::numbered).take(count) {
             self.startup.note(&format!("Copying it to {node_id} …"));
@@ -115,14 +115,14 @@ impl NewSite<'_> {
             create_private_dir(&data)?;
             sync_dir(&staging.path().join("nodes"))?;
             let directory = password.open(&data)?;
-            directory.take_genesis(self.genesis, self.genesis_head)?;
+            directory.take_genesis(self.genesis_file, self.genesis_head)?;
 
             // The last validator takes the original, which saves one copy.
             let is_last = validators.len() + 1 == count;
             if is_last {
-                move_entries(self.chain, &data)?;
+                move_entries(self.chain_directory, &data)?;
             } else {
-                copy_tree(self.chain, &data)?;
+                copy_tree(self.chain_directory, &data)?;
             }
             directory.mark_stopped()?;
 
@@ -156,8 +156,10 @@ impl NewSite<'_> {
         let has_same_base = record
             .handover
             .as_ref()
-            .is_some_and(|handover| handover.base == self.base);
-        let has_same_size = self.nodes.is_none_or(|nodes| nodes == record.members.len());
+            .is_some_and(|handover| handover.base == self.base_hash);
+        let has_same_size = self
+            .requested_validators
+            .is_none_or(|nodes| nodes == record.members.len());
         let has_same_epoch = self.epoch.is_none_or(|epoch| epoch == record.number.0);
         ensure!(
             has_same_base && has_same_size && has_same_epoch,
@@ -172,7 +174,7 @@ impl NewSite<'_> {
             (Err(RestartFault::NotApproved), Some(offline)) => {
                 // The holders of the offline keys need the genesis after this command has ended.
                 let genesis = staging.path().join(GENESIS);
-                copy_text(self.genesis, &genesis)?;
+                copy_text(self.genesis_file, &genesis)?;
                 bail!(UnapprovedRestart {
                     record: staging.record(),
                     genesis,
@@ -226,11 +228,14 @@ impl NewSite<'_> {
             .text(Role::Registry, "AUTHORITY_PUBLIC_KEY");
         let document = match (&signer.key, external_key) {
             (AuthorityKey::Outside(command), _) => {
-                adopt_outside(&data_dir, self.genesis, command.public(), credentials)?
+                adopt_outside(&data_dir, self.genesis_file, command.public(), credentials)?
             }
-            (_, Some(key)) => {
-                adopt_outside(&data_dir, self.genesis, key.trim().parse()?, credentials)?
-            }
+            (_, Some(key)) => adopt_outside(
+                &data_dir,
+                self.genesis_file,
+                key.trim().parse()?,
+                credentials,
+            )?,
             (AuthorityKey::Here(pair), None) => {
                 let password = key_password(self.startup)?;
                 let password = password.as_deref().map(String::as_str);
@@ -242,7 +247,7 @@ impl NewSite<'_> {
                 let adopted = adopt(
                     &data_dir,
                     &key_destination,
-                    self.genesis,
+                    self.genesis_file,
                     &temporary_key,
                     credentials,
                     password,

@@ -23,17 +23,17 @@ use super::{
     RestoreArgs,
     backup::Backup,
     claims,
-    history::{self, Pending},
+    history::{self, HistoryDelivery},
     plan::Procedure,
-    planning::{self, Plan},
-    report::Report,
+    planning::{self, RestorePlan},
+    report::RestoreReport,
     restart,
-    revive::{self, Decision},
+    revive::{self, RecoveryDecision},
     settings,
     site::{self, Site},
     sources::HistorySources,
-    survey::Survey,
-    target::Target,
+    survey::RestoreSurvey,
+    target::RestoreTarget,
 };
 use crate::{
     local::{Environment, old_site},
@@ -44,31 +44,31 @@ use crate::{
 };
 
 /// A restore whose plan is made, with all that the remaining steps need.
-pub(super) struct Restore<'a> {
+pub(super) struct PlannedRestore<'a> {
     pub(super) args: &'a RestoreArgs,
-    pub(super) target: &'a Target,
+    pub(super) target: &'a RestoreTarget,
     pub(super) startup: Startup,
     pub(super) site: &'a Site,
     /// The directory for temporary files.
-    pub(super) work: &'a Path,
-    pub(super) survey: Survey,
-    pub(super) plan: Plan,
-    pub(super) history: HistorySources,
+    pub(super) work_dir: &'a Path,
+    pub(super) survey: RestoreSurvey,
+    pub(super) plan: RestorePlan,
+    pub(super) history_sources: HistorySources,
 }
 
 /// What is left to do once the data is in place.
 #[derive(Default)]
-pub(super) struct Prepared {
+pub(super) struct PreparedRestore {
     /// `None` if the command made no plan, because it only finished an interrupted restart.
-    pub(super) report: Option<Report>,
+    pub(super) report: Option<RestoreReport>,
     /// What the registry must be asked for once it runs.
-    pub(super) decision: Option<Decision>,
+    pub(super) decision: Option<RecoveryDecision>,
     /// The older blocks to deliver once the chain runs.
-    pub(super) history: Option<Pending>,
+    pub(super) history: Option<HistoryDelivery>,
 }
 
-impl From<Report> for Prepared {
-    fn from(report: Report) -> Self {
+impl From<RestoreReport> for PreparedRestore {
+    fn from(report: RestoreReport) -> Self {
         Self {
             report: Some(report),
             ..Self::default()
@@ -83,7 +83,7 @@ struct RequiredConsent {
     is_given: bool,
 }
 
-impl Restore<'_> {
+impl PlannedRestore<'_> {
     fn is_restart(&self) -> bool {
         self.plan.procedure == Procedure::Restart
     }
@@ -93,7 +93,7 @@ impl Restore<'_> {
 
         // Unpacking only writes files, so it can neither fork the chain nor lose blocks.
         let mut consents = Vec::new();
-        if matches!(self.target, Target::Files(_)) {
+        if matches!(self.target, RestoreTarget::UnpackDirectory(_)) {
             return consents;
         }
 
@@ -118,8 +118,8 @@ impl Restore<'_> {
     fn consent_flags(&self) -> Vec<&'static str> {
         match self.target {
             // With --json the caller is a script, which asks for the consents in its own terms.
-            Target::Claims(_) if self.args.output.json => Vec::new(),
-            Target::Claims(_) => claims::CONSENTS.to_vec(),
+            RestoreTarget::Claims(_) if self.args.output.json => Vec::new(),
+            RestoreTarget::Claims(_) => claims::HELM_CONSENTS.to_vec(),
             _ => self
                 .required_consents()
                 .iter()
@@ -131,8 +131,8 @@ impl Restore<'_> {
     /// Fails unless the operator gives every required consent, by a flag or when asked.
     fn obtain_consents(&self) -> anyhow::Result<()> {
         match self.target {
-            Target::Claims(_) => return claims::check_consents(self.args),
-            Target::EmptyHome(_) => {
+            RestoreTarget::Claims(_) => return claims::check_consents(self.args),
+            RestoreTarget::EmptyHome(_) => {
                 return Ok(confirm_loss(
                     self.args.accept_data_loss,
                     self.plan.end.height,
@@ -155,16 +155,16 @@ impl Restore<'_> {
     fn restores_registry(&self) -> bool {
         !self.is_restart()
             && !self.survey.has_own_registry()
-            && (self.survey.registry.is_none() || self.args.appointment.is_some())
+            && (self.survey.registry_dir.is_none() || self.args.appointment.is_some())
     }
 
     /// Returns the JSON-RPC addresses of nodes outside this site, from the registry's stores.
-    pub(super) fn known_addresses(&self) -> Vec<String> {
+    pub(super) fn outside_rpc_addresses(&self) -> Vec<String> {
         let is_key_of_site = |key| {
             self.survey
                 .disks
                 .iter()
-                .chain(&self.survey.forked)
+                .chain(&self.survey.forked_disks)
                 .any(|disk| disk.is_in_site && disk.state.identity.public_key == key)
         };
         let nodes = self
@@ -187,32 +187,32 @@ impl Restore<'_> {
 
     /// Fails if there is a sign that the chain still runs outside this site: a node answers, or an
     /// archive grows.
-    pub(super) async fn ensure_alone(&self) -> anyhow::Result<()> {
+    pub(super) async fn ensure_chain_runs_nowhere_else(&self) -> anyhow::Result<()> {
         old_site::ensure_only(
             self.plan.end.genesis,
             &self.args.old_node,
-            &self.known_addresses(),
+            &self.outside_rpc_addresses(),
             self.site.home(),
         )
         .await?;
-        self.ensure_archive_is_still().await
+        self.ensure_archives_are_idle().await
     }
 
     /// Fails if an archive of the chain is still being written.
-    pub(super) async fn ensure_archive_is_still(&self) -> anyhow::Result<()> {
+    pub(super) async fn ensure_archives_are_idle(&self) -> anyhow::Result<()> {
         for backup in self.survey.backups() {
-            backup.ensure_still().await?;
+            backup.ensure_not_growing().await?;
         }
         Ok(())
     }
 
     /// Checks all that can be checked without changing the site.
     async fn check(&self, settings: &Settings) -> anyhow::Result<()> {
-        if matches!(self.target, Target::Claims(_)) {
+        if matches!(self.target, RestoreTarget::Claims(_)) {
             return self.check_claims(settings).await;
         }
 
-        if self.target.is_started() {
+        if self.target.starts_chain() {
             self.check_start(settings)?;
         }
         if self.restores_registry() {
@@ -220,7 +220,7 @@ impl Restore<'_> {
         }
         match self.plan.procedure {
             Procedure::Restart => restart::check(self).await,
-            Procedure::ForcedRecovery => self.ensure_alone().await,
+            Procedure::ForcedRecovery => self.ensure_chain_runs_nowhere_else().await,
             _ => Ok(()),
         }
     }
@@ -262,39 +262,39 @@ impl Restore<'_> {
 
         // A dry run checks less. The playbooks make it while the surviving nodes still run, and
         // without a backup they supply the key file and the appointment only afterwards.
-        restart::check_unowned(&self.plan.end)?;
+        restart::check_has_no_owners(&self.plan.end)?;
         if self.args.authority_key.is_none()
             && probe_authority_command(&self.startup).await?.is_some()
             && self.survey.backup.is_some()
         {
-            restart::signer(self).await?;
+            restart::find_signer(self).await?;
         }
         Ok(())
     }
 
     /// Stops the site, and stages a restored registry or a restarted chain. Returns the older
     /// blocks that the validators start without, and their sources.
-    async fn stage(&self, staging: &Staging) -> anyhow::Result<history::Deferred> {
+    async fn stage(&self, staging: &Staging) -> anyhow::Result<history::DeferredHistory> {
         match (self.target, &self.args.approvals) {
-            (Target::Claims(_), Some(file)) => claims::take_approvals(file, staging)?,
-            (Target::Claims(_), None) => {}
+            (RestoreTarget::Claims(_), Some(file)) => claims::take_approvals(file, staging)?,
+            (RestoreTarget::Claims(_), None) => {}
             _ => self.site.stop().await?,
         }
-        if self.target.is_started() {
+        if self.target.starts_chain() {
             self.site.check_ports(&self.startup)?;
         }
 
         if !self.is_restart() {
             revive::stage_registry(self, staging)?;
-            return Ok(history::Deferred::of_survivors(self));
+            return Ok(history::DeferredHistory::of_survivors(self));
         }
 
         let staged = restart::stage(self, staging).await;
         if let Err(error) = &staged
-            && matches!(self.target, Target::Claims(_))
+            && matches!(self.target, RestoreTarget::Claims(_))
             && !self.args.output.json
         {
-            claims::explain(error, staging)?;
+            claims::explain_failed_restart(error, staging)?;
         }
         staged
     }
@@ -303,10 +303,10 @@ impl Restore<'_> {
     fn publish(
         &self,
         staging: &Staging,
-        deferred: &mut history::Deferred,
+        deferred: &mut history::DeferredHistory,
         settings: &Settings,
     ) -> anyhow::Result<()> {
-        if let Target::Claims(claims) = self.target {
+        if let RestoreTarget::Claims(claims) = self.target {
             deferred.leave_to_registry(&staging.registry())?;
             return claims.fill(staging);
         }
@@ -362,10 +362,10 @@ fn saved_settings(
 /// until it returns.
 pub(super) async fn run(
     args: &RestoreArgs,
-    target: &Target,
+    target: &RestoreTarget,
     settings: &mut Settings,
     environment: &Environment,
-) -> anyhow::Result<Prepared> {
+) -> anyhow::Result<PreparedRestore> {
     let startup = target.startup(args, settings, environment)?;
     let staging = Staging::of(&args.site)?;
     let site = target.open(args, &startup, &staging, &settings.sources)?;
@@ -374,7 +374,7 @@ pub(super) async fn run(
     // first, because a survey would see a mix of old and new data.
     if staging.is_ready() {
         ensure!(
-            !target.leaves_site_alone(args),
+            !target.leaves_site_unchanged(args),
             "an interrupted restore is moving its data into place; `axolotl restore` finishes it"
         );
         output::note("Finishing an interrupted restore …");
@@ -383,16 +383,16 @@ pub(super) async fn run(
 
         // With any other target the command continues: its plan then recognises the finished
         // restart, and only delivers the history.
-        if was_restart && matches!(target, Target::EmptyHome(_)) {
+        if was_restart && matches!(target, RestoreTarget::EmptyHome(_)) {
             output::note(
                 "If `axolotl status` then reports missing history, run `axolotl restore` with this backup.",
             );
-            return Ok(Prepared::default());
+            return Ok(PreparedRestore::default());
         }
     }
 
     // Find the site's registry and the backup, and the settings that each of them has saved.
-    let work_dir = target.work(args)?;
+    let work_dir = target.create_work_dir(args)?;
     let registry_dir = site.registry(work_dir.path())?;
     let registry_settings = registry_dir
         .as_deref()
@@ -416,8 +416,8 @@ pub(super) async fn run(
         .as_ref()
         .filter(|backup| backup.is_archive())
         .map(|backup| backup.url.to_string());
-    let is_registry_running = site::operator(&startup, &settings.sources).is_some();
-    let are_settings_known = !matches!(target, Target::Site)
+    let is_registry_running = site::registry_client(&startup, &settings.sources).is_some();
+    let are_settings_known = !matches!(target, RestoreTarget::Site)
         || settings.sources.config.is_some()
         || settings_to_restore.iter().any(SavedSettings::is_complete)
         || args.site.was_open(&settings.sources);
@@ -440,7 +440,7 @@ pub(super) async fn run(
     // Survey. Reading the disks may take a password from the saved settings. The site must not
     // change before the consent, so for now those settings go to the temporary directory.
     let (startup, provisional_settings) = restore_settings_into(work_dir.path())?;
-    let mut survey = Survey::take(
+    let mut survey = RestoreSurvey::take(
         &site,
         registry_dir,
         backup,
@@ -453,30 +453,30 @@ pub(super) async fn run(
     // Plan.
     let plan = planning::make(&mut survey, args)?;
     let history = HistorySources::of(&survey, &plan);
-    let mut restore = Restore {
+    let mut restore = PlannedRestore {
         args,
         target,
         startup,
         site: &site,
-        work: work_dir.path(),
+        work_dir: work_dir.path(),
         survey,
         plan,
-        history,
+        history_sources: history,
     };
 
     // Show the plan, except in `up --from-snapshot`, whose output describes the running chain.
-    let mut report = Report::new(
+    let mut report = RestoreReport::new(
         &restore.survey,
         &restore.plan,
-        &restore.history,
+        &restore.history_sources,
         restore.consent_flags(),
     );
-    if !matches!(target, Target::EmptyHome(_)) {
+    if !matches!(target, RestoreTarget::EmptyHome(_)) {
         report.show(args.output.json)?;
     }
 
     // Unpacking leaves the site unchanged, so it needs none of the remaining steps.
-    if let Target::Files(directory) = target {
+    if let RestoreTarget::UnpackDirectory(directory) = target {
         if !args.dry_run {
             restart::unpack(&restore, directory)?;
         }
@@ -492,7 +492,7 @@ pub(super) async fn run(
                --config /dev/null if it had none".to_owned())
     );
     restore.check(&provisional_settings).await?;
-    let decision = Decision::of(&restore)?;
+    let decision = RecoveryDecision::of(&restore)?;
     if args.dry_run {
         return Ok(report.into());
     }
@@ -507,20 +507,20 @@ pub(super) async fn run(
     }
 
     // Stage and publish.
-    let mut deferred = history::Deferred::of_survivors(&restore);
+    let mut deferred = history::DeferredHistory::of_survivors(&restore);
     if needs_staging {
         deferred = restore
             .stage(&staging)
             .await
-            .map_err(|error| report.fail(error, args.output.json))?;
+            .map_err(|error| report.report_missing_approvals(error, args.output.json))?;
         restore.publish(&staging, &mut deferred, settings)?;
     }
 
     // Only a command that starts the chain stays to deliver its history.
-    let history = target.is_started().then(|| deferred.open(&restore));
-    Ok(Prepared {
+    let history = target.starts_chain().then(|| deferred.open(&restore));
+    Ok(PreparedRestore {
         report: Some(report),
         decision,
-        history: history.map(|history| history.keeping(work_dir)),
+        history: history.map(|history| history.with_work_directory(work_dir)),
     })
 }

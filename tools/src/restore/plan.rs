@@ -41,24 +41,24 @@ impl Procedure {
 
 /// The data directory of a surviving node of any role.
 #[derive(Clone, Debug)]
-pub(super) struct Disk {
+pub(super) struct SurvivingDisk {
     /// The node's label in the site, or the path that `--disk` named.
     pub(super) name: String,
     /// Whether the disk belongs to the site, which can then start its node.
     pub(super) is_in_site: bool,
-    /// Why the node is no survivor although it would start. Set by [`cross_check`].
-    pub(super) flaw: Option<Flaw>,
+    /// Why the node is no survivor although it would start. Set by [`detect_flaws`].
+    pub(super) flaw: Option<DiskFlaw>,
     pub(super) state: DiskState,
 }
 
-impl Disk {
+impl SurvivingDisk {
     pub(super) fn position(&self) -> &Position {
         &self.state.holdings.position
     }
 
     /// Returns whether the node can vote in the epoch of `position`: its key holds a seat on this
     /// volume, and the node itself knows no reason not to vote.
-    pub(super) fn has_seat_at(&self, position: &Position) -> bool {
+    pub(super) fn can_vote_at(&self, position: &Position) -> bool {
         let VolumeIdentity {
             public_key,
             volume_id,
@@ -73,13 +73,13 @@ impl Disk {
 
     /// Returns whether the site can start the node as a validator in the epoch of `position`.
     pub(super) fn is_site_validator_at(&self, position: &Position) -> bool {
-        self.is_in_site && self.has_seat_at(position)
+        self.is_in_site && self.can_vote_at(position)
     }
 }
 
 /// A defect of a disk that shows only in comparison with the other copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Flaw {
+pub(super) enum DiskFlaw {
     /// The disk was rolled back: its consensus log lacks a vote that its key has signed.
     OldCopy,
     /// The node would wait forever before voting: for a lost block that no copy has, or for an
@@ -89,8 +89,8 @@ pub(super) enum Flaw {
 
 /// Sets the flaw of each disk, by comparing its consensus log with the votes in all logs and in
 /// the registry's commit certificate. `best` is the best of all copies.
-pub(super) fn cross_check(
-    disks: &mut [Disk],
+pub(super) fn detect_flaws(
+    disks: &mut [SurvivingDisk],
     best: &Position,
     certificate: Option<&CommitCertificate>,
 ) {
@@ -120,9 +120,9 @@ pub(super) fn cross_check(
         let awaits_lost_validator = log.is_short && !all_validators_survive;
 
         if lacks_own_vote {
-            disk.flaw = Some(Flaw::OldCopy);
+            disk.flaw = Some(DiskFlaw::OldCopy);
         } else if lost_irreplaceable_block || awaits_lost_validator {
-            disk.flaw = Some(Flaw::Damaged);
+            disk.flaw = Some(DiskFlaw::Damaged);
         }
     }
 }
@@ -130,8 +130,11 @@ pub(super) fn cross_check(
 /// Returns a validator's disk that holds blocks above `best`, but cannot reach them because an
 /// earlier block is damaged. Another validator of the site has that block, so starting the nodes
 /// would repair the disk.
-pub(super) fn repairable<'a>(disks: &'a [Disk], best: &Position) -> Option<&'a Disk> {
-    let is_site_validator = |disk: &&Disk| disk.is_site_validator_at(best);
+pub(super) fn find_repairable_disk<'a>(
+    disks: &'a [SurvivingDisk],
+    best: &Position,
+) -> Option<&'a SurvivingDisk> {
+    let is_site_validator = |disk: &&SurvivingDisk| disk.is_site_validator_at(best);
     let highest_head = disks
         .iter()
         .filter(is_site_validator)
@@ -157,8 +160,8 @@ pub(super) fn rank(position: &Position) -> (Epoch, Height, Epoch) {
 
 /// Returns the site's validators that can continue the chain that ends at `end`. Several disks
 /// with the same key count once.
-pub(super) fn survivors<'a>(disks: &'a [Disk], end: &Position) -> Vec<&'a Disk> {
-    let is_on_same_branch = |disk: &Disk| {
+pub(super) fn survivors<'a>(disks: &'a [SurvivingDisk], end: &Position) -> Vec<&'a SurvivingDisk> {
+    let is_on_same_branch = |disk: &SurvivingDisk| {
         end.timelines
             .includes_state_of(&disk.position().timelines, disk.position().height)
     };
@@ -179,7 +182,7 @@ pub(super) fn survivors<'a>(disks: &'a [Disk], end: &Position) -> Vec<&'a Disk> 
 /// been final on its timeline. `has_own_registry` means that the site's original registry survives,
 /// as opposed to a restored one.
 pub(super) fn choose(
-    disks: &[Disk],
+    disks: &[SurvivingDisk],
     best: &Position,
     final_height: Height,
     has_own_registry: bool,
@@ -191,10 +194,10 @@ pub(super) fn choose(
 
     // A node on an old copy may not notice that its disk was rolled back. If it formed a quorum
     // with other validators that are behind, they would decide a height that is already final.
-    let has_voting_old_copy = disks
-        .iter()
-        .any(|disk| disk.is_in_site && disk.state.has_votes && disk.flaw == Some(Flaw::OldCopy));
-    let is_lagging_validator = |disk: &&Disk| {
+    let has_voting_old_copy = disks.iter().any(|disk| {
+        disk.is_in_site && disk.state.has_votes && disk.flaw == Some(DiskFlaw::OldCopy)
+    });
+    let is_lagging_validator = |disk: &&SurvivingDisk| {
         disk.is_site_validator_at(disk.position()) && disk.position().height < final_height
     };
     if has_voting_old_copy && disks.iter().filter(is_lagging_validator).count() >= best.quorum {

@@ -16,10 +16,10 @@ use axolotl_common::{Epoch, Frontier, FrontierGap, Height};
 
 use super::{
     RestoreArgs,
-    backup::{Backup, Span},
-    plan::{self, Disk, Procedure, rank},
+    backup::{Backup, VerifiedSpan},
+    plan::{self, Procedure, SurvivingDisk, rank},
     repeat::{EarlierRestart, RequestedBase},
-    survey::{Survey, knows_timeline},
+    survey::{RestoreSurvey, knows_timeline},
     timeline::{self, TimelineName, timeline_of},
 };
 use crate::{
@@ -28,35 +28,35 @@ use crate::{
 };
 
 /// What a restore will do.
-pub(super) struct Plan {
+pub(super) struct RestorePlan {
     pub(super) procedure: Procedure,
     /// The last block that is sure to be kept.
     pub(super) end: Position,
     /// For a restart: where the state of that block comes from.
-    pub(super) state: Option<StateSource>,
+    pub(super) state_source: Option<StateSource>,
     /// For a restart: the new epoch.
-    pub(super) epoch: Option<Epoch>,
+    pub(super) new_epoch: Option<Epoch>,
     /// For `--unpack`: why the chain cannot restart from the files, which are then only an export.
-    pub(super) refusal: Option<RestartRefusal>,
+    pub(super) restart_refusal: Option<RestartRefusal>,
     /// The restart that an earlier run of this command has made, and that this run only finishes.
-    pub(super) finishes: Option<EarlierRestart>,
+    pub(super) earlier_restart: Option<EarlierRestart>,
 }
 
-impl Plan {
+impl RestorePlan {
     fn new(procedure: Procedure, end: Position) -> Self {
         Self {
             procedure,
             end,
-            state: None,
-            epoch: None,
-            refusal: None,
-            finishes: None,
+            state_source: None,
+            new_epoch: None,
+            restart_refusal: None,
+            earlier_restart: None,
         }
     }
 
     /// Returns the disk that has the state of a restart, unless that comes from the backup.
-    pub(super) fn state_disk(&self) -> Option<&Disk> {
-        match &self.state {
+    pub(super) fn state_disk(&self) -> Option<&SurvivingDisk> {
+        match &self.state_source {
             Some(StateSource::Disk(disk)) => Some(disk),
             _ => None,
         }
@@ -65,8 +65,8 @@ impl Plan {
 
 /// Where the state of a restart comes from.
 pub(super) enum StateSource {
-    Disk(Box<Disk>),
-    Backup(Box<Span>),
+    Disk(Box<SurvivingDisk>),
+    Backup(Box<VerifiedSpan>),
 }
 
 /// The flags that choose a block or force a restart.
@@ -91,7 +91,7 @@ impl RestartFlags {
 }
 
 /// Makes the plan, and verifies the part of the backup that the plan needs.
-pub(super) fn make(survey: &mut Survey, args: &RestoreArgs) -> anyhow::Result<Plan> {
+pub(super) fn make(survey: &mut RestoreSurvey, args: &RestoreArgs) -> anyhow::Result<RestorePlan> {
     let flags = RestartFlags {
         timeline: args.timeline,
         height: args.height.map(Height),
@@ -114,33 +114,35 @@ pub(super) fn make(survey: &mut Survey, args: &RestoreArgs) -> anyhow::Result<Pl
     {
         let mut plan = if flags.needs_new_validators {
             let newest = newest_in_site(survey).context("the site has no disk")?;
-            Plan::new(Procedure::Start, newest.clone())
+            RestorePlan::new(Procedure::Start, newest.clone())
         } else {
             plan_new_restore(survey, RestartFlags::default(), &default_candidates)?
         };
-        plan.finishes = Some(restart);
+        plan.earlier_restart = Some(restart);
         return Ok(plan);
     }
 
     // Only the plan of a restart has a new epoch, which the operator may override.
     let mut plan = plan_new_restore(survey, flags, candidates)?;
     if let Some(epoch) = args.epoch
-        && plan.epoch.is_some()
+        && plan.new_epoch.is_some()
     {
-        plan.epoch = Some(Epoch(epoch));
+        plan.new_epoch = Some(Epoch(epoch));
     }
     Ok(plan)
 }
 
 /// Returns the newest position among the site's own disks.
-fn newest_in_site(survey: &Survey) -> Option<&Position> {
+fn newest_in_site(survey: &RestoreSurvey) -> Option<&Position> {
     let in_site = survey.disks.iter().filter(|disk| disk.is_in_site);
-    in_site.map(Disk::position).max_by_key(|copy| rank(copy))
+    in_site
+        .map(SurvivingDisk::position)
+        .max_by_key(|copy| rank(copy))
 }
 
 /// Returns the block from which the flags ask to restart. `site_copy` is the site's newest disk.
 fn requested_base(
-    survey: &Survey,
+    survey: &RestoreSurvey,
     flags: RestartFlags,
     candidates: &CandidateTimelines,
     site_copy: Option<&Position>,
@@ -148,9 +150,9 @@ fn requested_base(
     let error = match candidates.choose(flags.timeline, survey) {
         Ok(chosen) => {
             return Ok(RequestedBase {
-                line: chosen.best.timelines,
+                timelines: chosen.best_copy.timelines,
                 height: flags.height,
-                last_block: chosen.last_block,
+                last_surviving_height: chosen.last_final_height,
             });
         }
         Err(error) => error,
@@ -163,16 +165,16 @@ fn requested_base(
         return Err(error);
     };
     let restart = EarlierRestart::of_copy(site_copy, &survey.stores);
-    let parent = restart.map(|restart| restart.parent_on(&site_copy.timelines));
+    let parent = restart.map(|restart| restart.parent_timeline(&site_copy.timelines));
     let is_parent = |name: TimelineName| parent.is_some_and(|parent| name.matches(parent));
     if flags.height.is_none() && !flags.timeline.is_some_and(is_parent) {
         return Err(error);
     }
 
     Ok(RequestedBase {
-        line: site_copy.timelines.clone(),
+        timelines: site_copy.timelines.clone(),
         height: flags.height,
-        last_block: Height(0),
+        last_surviving_height: Height(0),
     })
 }
 
@@ -182,7 +184,7 @@ fn requested_base(
 /// Fails if that restart has continued elsewhere: the command can neither finish it, nor discard
 /// its blocks without the operator's consent.
 fn repeated_restart(
-    survey: &Survey,
+    survey: &RestoreSurvey,
     flags: RestartFlags,
     candidates: &CandidateTimelines,
     latest: Option<&Position>,
@@ -211,12 +213,12 @@ fn repeated_restart(
     // if an earlier restart from the same base has produced blocks.
     for copy in [latest].into_iter().chain(site_copy) {
         if let Some(restart) = restart_from_base(copy)
-            && copy.height > restart.base
+            && copy.height > restart.base_height
         {
             bail!(
                 "the chain was already restarted from block {}, as timeline {}, and has reached block {}; nothing was changed. To \
                  continue the latest timeline, leave out --height and --timeline. {}",
-                restart.base,
+                restart.base_height,
                 restart.timeline,
                 copy.height,
                 restart.how_to_abandon()
@@ -237,15 +239,15 @@ struct CandidateTimelines {
 /// The timeline that a plan continues.
 struct ChosenTimeline {
     /// The timeline's best readable copy.
-    best: Position,
-    /// The timeline's highest block that is known to have been final. It is above `best` if the
+    best_copy: Position,
+    /// The timeline's highest block that is known to have been final. It is above `best_copy` if the
     /// end of the backup is damaged.
-    last_block: Height,
+    last_final_height: Height,
 }
 
 impl CandidateTimelines {
     /// Collects the timelines of a survey. A disowned timeline counts only if it is `named`.
-    fn of(survey: &Survey, named: Option<TimelineName>) -> Self {
+    fn of(survey: &RestoreSurvey, named: Option<TimelineName>) -> Self {
         let is_named = |id: TimelineId| named.is_some_and(|name| name.matches(id));
         let all_branches = survey.backup.iter().flat_map(Backup::branches);
         let (branches, disowned): (Vec<_>, Vec<_>) =
@@ -253,11 +255,11 @@ impl CandidateTimelines {
 
         let is_disowned =
             |copy: &Position| disowned.iter().any(|branch| branch.id == timeline_of(copy));
-        let superseded = survey.superseded.iter().map(Disk::position);
+        let superseded = survey.superseded_disks.iter().map(SurvivingDisk::position);
         let copies = branches
             .iter()
             .filter_map(|branch| branch.newest.as_ref())
-            .chain(survey.disks.iter().map(Disk::position))
+            .chain(survey.disks.iter().map(SurvivingDisk::position))
             .chain(superseded.filter(|copy| !is_disowned(copy)))
             .cloned()
             .collect();
@@ -280,10 +282,10 @@ impl CandidateTimelines {
     fn choose(
         &self,
         named: Option<TimelineName>,
-        survey: &Survey,
+        survey: &RestoreSurvey,
     ) -> anyhow::Result<ChosenTimeline> {
         let Some(latest) = self.latest() else {
-            survey.check_readable()?;
+            survey.ensure_all_disks_readable()?;
             ensure!(
                 survey.backup.is_none(),
                 "the backup has no intact base snapshot; `axolotl backup verify` says more"
@@ -328,14 +330,18 @@ impl CandidateTimelines {
             .expect("the timeline is that of a copy");
         let archived = self.branches.iter().filter(|branch| branch.id == id);
         Ok(ChosenTimeline {
-            last_block: archived.fold(best.height, |last, branch| last.max(branch.end)),
-            best: best.clone(),
+            last_final_height: archived.fold(best.height, |last, branch| last.max(branch.end)),
+            best_copy: best.clone(),
         })
     }
 
     /// Returns the timeline from which the restart to timeline `name` branched off. This serves
     /// when nothing is left of that restart but its record in the registry's store.
-    fn parent_of_lost_restart(&self, name: TimelineName, survey: &Survey) -> Option<TimelineId> {
+    fn parent_of_lost_restart(
+        &self,
+        name: TimelineName,
+        survey: &RestoreSurvey,
+    ) -> Option<TimelineId> {
         let stored = survey.own_store()?;
         let is_base = |copy: &&Position| {
             EarlierRestart::of_store(stored, copy)
@@ -374,58 +380,60 @@ impl CandidateTimelines {
 
 /// Plans a command that does not repeat an earlier one.
 fn plan_new_restore(
-    survey: &mut Survey,
+    survey: &mut RestoreSurvey,
     flags: RestartFlags,
     candidates: &CandidateTimelines,
-) -> anyhow::Result<Plan> {
+) -> anyhow::Result<RestorePlan> {
     // Choose the timeline provisionally, to find the disks that have forked from its archive.
-    let id = timeline_of(&candidates.choose(flags.timeline, survey)?.best);
+    let id = timeline_of(&candidates.choose(flags.timeline, survey)?.best_copy);
     let archived = candidates.branches.iter().find(|branch| branch.id == id);
     let archived_end = archived.and_then(|branch| branch.newest.as_ref());
-    survey.set_forked_aside(archived_end, flags.height.is_some())?;
+    survey.set_forked_disks_aside(archived_end, flags.height.is_some())?;
 
     // Forked disks must not decide where the timeline ends, so it is chosen again without them.
     let candidates = CandidateTimelines::of(survey, flags.timeline);
     let chosen = candidates.choose(flags.timeline, survey)?;
-    candidates.ensure_no_fork(timeline_of(&chosen.best))?;
-    candidates.warn_of_duplicate_number(timeline_of(&chosen.best));
+    candidates.ensure_no_fork(timeline_of(&chosen.best_copy))?;
+    candidates.warn_of_duplicate_number(timeline_of(&chosen.best_copy));
 
     // An unreadable disk may hold later blocks, which matters only if the plan would give them up.
     let procedure = choose_procedure(survey, &chosen, flags)?;
     if procedure.may_lose_blocks() {
-        survey.check_readable()?;
+        survey.ensure_all_disks_readable()?;
     } else {
-        for disk in &survey.unreadable {
+        for disk in &survey.unreadable_disks {
             output::note(&format!("warning: left out {disk}"));
         }
     }
     if procedure != Procedure::Restart {
-        return Ok(Plan::new(procedure, chosen.best));
+        return Ok(RestorePlan::new(procedure, chosen.best_copy));
     }
 
     // A restart also needs a base and a new epoch.
-    let base_height = flags.height.unwrap_or(chosen.last_block);
+    let base_height = flags.height.unwrap_or(chosen.last_final_height);
     ensure!(
-        base_height <= chosen.last_block,
+        base_height <= chosen.last_final_height,
         "--height {base_height}: the last block is {}",
-        chosen.last_block
+        chosen.last_final_height
     );
-    let mut plan = restart_from(survey, &chosen.best, base_height)?;
+    let mut plan = restart_from(survey, &chosen.best_copy, base_height)?;
     check_not_restarted(survey, &plan.end, flags)?;
 
     // A restart must not undo a change of governance, so its base is compared with the latest
     // copy. The archive to which the new site will write may have a later one than the backup.
-    let destination_branches = survey.destination.iter().flat_map(Backup::branches);
+    let destination_branches = survey.destination_archive.iter().flat_map(Backup::branches);
     let destination_copies: Vec<Position> = destination_branches
         .filter(|branch| !branch.is_disowned)
         .filter_map(|branch| branch.newest)
         .collect();
     let copies = candidates.latest().into_iter().chain(&destination_copies);
-    let latest = copies.max_by_key(|copy| rank(copy)).unwrap_or(&chosen.best);
+    let latest = copies
+        .max_by_key(|copy| rank(copy))
+        .unwrap_or(&chosen.best_copy);
 
     match restart_epoch(&plan.end, latest, survey.highest_epoch()) {
-        Ok(epoch) => plan.epoch = Some(epoch),
-        Err(refusal) if flags.only_unpacks => plan.refusal = Some(refusal),
+        Ok(epoch) => plan.new_epoch = Some(epoch),
+        Err(refusal) if flags.only_unpacks => plan.restart_refusal = Some(refusal),
         Err(refusal) => bail!(
             "{refusal}; choose a later --height from `axolotl backup list`. {SUCCESSOR_ADVICE}"
         ),
@@ -435,13 +443,13 @@ fn plan_new_restore(
 
 /// Chooses the procedure that loses the fewest blocks, unless only a restart is safe or possible.
 fn choose_procedure(
-    survey: &mut Survey,
+    survey: &mut RestoreSurvey,
     chosen: &ChosenTimeline,
     flags: RestartFlags,
 ) -> anyhow::Result<Procedure> {
-    let best = &chosen.best;
-    let certificate = survey.certified(best).cloned();
-    plan::cross_check(&mut survey.disks, best, certificate.as_ref());
+    let best = &chosen.best_copy;
+    let certificate = survey.highest_certificate(best).cloned();
+    plan::detect_flaws(&mut survey.disks, best, certificate.as_ref());
 
     // The survivors must have every block that is known to be final. The exception is the block of
     // the registry's certificate, which intact validators may hold only as a lock. They cannot do
@@ -451,7 +459,7 @@ fn choose_procedure(
         Some(proven) => Height(proven.height.0.saturating_sub(1)),
         None => Height(0),
     };
-    let final_height = required_by_certificate.max(chosen.last_block);
+    let final_height = required_by_certificate.max(chosen.last_final_height);
 
     // A registry whose store predates an earlier restore does not know the current validators, and
     // would never start a recovery.
@@ -459,7 +467,7 @@ fn choose_procedure(
         .own_store()
         .is_some_and(|stored| !knows_timeline(stored, best.timelines.current().epoch));
     let has_forked_validator = survey
-        .forked
+        .forked_disks
         .iter()
         .any(|disk| disk.is_site_validator_at(disk.position()));
 
@@ -470,7 +478,7 @@ fn choose_procedure(
         match plan::choose(&survey.disks, best, final_height, survey.has_own_registry()) {
             // A registry that allows for Byzantine survivors may need more of them than were
             // counted here. Permitting force is harmless: it is not used if there are enough.
-            Procedure::Recovery if survey.suspects_liars => Procedure::ForcedRecovery,
+            Procedure::Recovery if survey.assumes_byzantine_survivors => Procedure::ForcedRecovery,
             procedure => procedure,
         }
     };
@@ -478,7 +486,7 @@ fn choose_procedure(
     // Blocks that the nodes could still repair are given up only if the operator chose a block.
     let may_lose_blocks_unasked =
         procedure.may_lose_blocks() && !flags.chooses_block() && !flags.only_unpacks;
-    if may_lose_blocks_unasked && let Some(disk) = plan::repairable(&survey.disks, best) {
+    if may_lose_blocks_unasked && let Some(disk) = plan::find_repairable_disk(&survey.disks, best) {
         bail!(
             "{} holds later blocks behind a damaged one that another node has. Run `axolotl up`, so that the nodes repair each other; or give those blocks up with --height {}",
             disk.name,
@@ -490,7 +498,7 @@ fn choose_procedure(
 
 /// Refuses a second restart from the block from which the site's registry has last restarted.
 fn check_not_restarted(
-    survey: &Survey,
+    survey: &RestoreSurvey,
     base: &Position,
     flags: RestartFlags,
 ) -> anyhow::Result<()> {
@@ -504,14 +512,18 @@ fn check_not_restarted(
     bail!(
         "this site was already restarted from block {}, as timeline {}, and no later block was found; nothing was changed. If its \
          validators are on other machines, start them there, or pass their data with --disk. {}",
-        restart.base,
+        restart.base_height,
         restart.timeline,
         restart.how_to_abandon()
     )
 }
 
-/// Plans a restart from block `target` of the chain that ends at `best`. The caller sets the epoch.
-fn restart_from(survey: &mut Survey, best: &Position, target: Height) -> anyhow::Result<Plan> {
+/// Plans a restart from block `target` of the chain that ends at `best_copy`. The caller sets the epoch.
+fn restart_from(
+    survey: &mut RestoreSurvey,
+    best: &Position,
+    target: Height,
+) -> anyhow::Result<RestorePlan> {
     let timelines = &best.timelines;
     let origin = survey.origin();
     ensure!(
@@ -520,19 +532,19 @@ fn restart_from(survey: &mut Survey, best: &Position, target: Height) -> anyhow:
          choose a height from `axolotl backup list`"
     );
 
-    let restart_plan = |end: Position, state: StateSource| Plan {
-        state: Some(state),
-        ..Plan::new(Procedure::Restart, end)
+    let restart_plan = |end: Position, state: StateSource| RestorePlan {
+        state_source: Some(state),
+        ..RestorePlan::new(Procedure::Restart, end)
     };
 
     // Prefer a disk that ends at the target: it has the state already, whereas an archive's blocks
     // must be executed first.
-    let disks = survey.disks.iter().chain(&survey.superseded);
-    let ends_on_chain = |disk: &&Disk| {
+    let disks = survey.disks.iter().chain(&survey.superseded_disks);
+    let ends_on_chain = |disk: &&SurvivingDisk| {
         let last_shared = timelines.last_shared_height(&disk.position().timelines);
         last_shared.is_none_or(|last_shared| disk.position().height <= last_shared)
     };
-    let disks_on_chain: Vec<&Disk> = disks.filter(ends_on_chain).collect();
+    let disks_on_chain: Vec<&SurvivingDisk> = disks.filter(ends_on_chain).collect();
     let disk_at_target = disks_on_chain
         .iter()
         .filter(|disk| disk.position().height == target)
@@ -560,7 +572,7 @@ fn restart_from(survey: &mut Survey, best: &Position, target: Height) -> anyhow:
         .backup
         .as_mut()
         .context("--height needs a backup as SOURCE, unless a disk ends at that block")?;
-    match backup.span(timelines, target)? {
+    match backup.verify_span(timelines, target)? {
         Some(span) if span.end.height == target => Ok(restart_plan(
             span.end.clone(),
             StateSource::Backup(span.into()),

@@ -9,7 +9,7 @@
 use axolotl_archive::TimelineId;
 use axolotl_chain::Position;
 use axolotl_common::{Epoch, Height, Timeline, Timelines, membership::RecordKind};
-use axolotl_registry_core::stored::Stored;
+use axolotl_registry_core::stored::StoreContents;
 
 use super::timeline::TimelineName;
 
@@ -19,13 +19,13 @@ pub(super) struct EarlierRestart {
     /// The number of the timeline that the restart created.
     pub(super) timeline: Epoch,
     /// The block from which the restart continued.
-    pub(super) base: Height,
+    pub(super) base_height: Height,
 }
 
 impl EarlierRestart {
     /// Returns the newest restart that a copy of the chain has gone through. The registry's
     /// `stores` show which timelines started with a forced recovery instead.
-    pub(super) fn of_copy(copy: &Position, stores: &[Stored]) -> Option<Self> {
+    pub(super) fn of_copy(copy: &Position, stores: &[StoreContents]) -> Option<Self> {
         let is_forced_recovery = |epoch: &Epoch| {
             let mut records = stores.iter().filter_map(|stored| stored.records.get(epoch));
             records.any(|signed| signed.record.kind == RecordKind::Forced)
@@ -37,26 +37,26 @@ impl EarlierRestart {
             .rfind(|timeline| timeline.adopts.is_none() && !is_forced_recovery(&timeline.epoch))?;
         Some(Self {
             timeline: timeline.epoch,
-            base: Height(timeline.first.0.saturating_sub(1)),
+            base_height: Height(timeline.first.0.saturating_sub(1)),
         })
     }
 
-    /// Returns the newest restart in a registry's store, if it continued from the block `base`.
+    /// Returns the newest restart in a registry's store, if it continued from the block `base_height`.
     ///
     /// The store is the only trace of a restart whose validators are lost, or on other machines.
-    pub(super) fn of_store(stored: &Stored, base: &Position) -> Option<Self> {
+    pub(super) fn of_store(stored: &StoreContents, base: &Position) -> Option<Self> {
         let mut records = stored.records.values().map(|signed| &signed.record);
         let record = records.rfind(|record| record.kind == RecordKind::Restart)?;
         let continues_from_base = record.handover.as_ref()?.base == base.hash;
         continues_from_base.then_some(Self {
             timeline: record.number,
-            base: record.base_height,
+            base_height: record.base_height,
         })
     }
 
     /// Returns the timeline from which this restart branched off. `timelines` are those of a copy
     /// that has gone through the restart.
-    pub(super) fn parent_on(&self, timelines: &Timelines) -> TimelineId {
+    pub(super) fn parent_timeline(&self, timelines: &Timelines) -> TimelineId {
         let parent = timelines
             .0
             .iter()
@@ -73,7 +73,7 @@ impl EarlierRestart {
     pub(super) fn how_to_abandon(&self) -> String {
         format!(
             "To give up the blocks of timeline {0} and restart from block {1} again, use --timeline {0} --height {1}",
-            self.timeline, self.base
+            self.timeline, self.base_height
         )
     }
 }
@@ -81,21 +81,23 @@ impl EarlierRestart {
 /// The block from which a command asks to restart.
 pub(super) struct RequestedBase {
     /// The timelines that lead to the block.
-    pub(super) line: Timelines,
+    pub(super) timelines: Timelines,
     /// The value of `--height`.
     pub(super) height: Option<Height>,
     /// The last surviving block on those timelines. It is the base if `--height` is absent.
-    pub(super) last_block: Height,
+    pub(super) last_surviving_height: Height,
 }
 
 impl RequestedBase {
     /// Returns whether this block is the base of `restart`, which `copy` has gone through.
     pub(super) fn is_base_of(&self, restart: EarlierRestart, copy: &Position) -> bool {
         let is_same_height = match self.height {
-            Some(height) => height == restart.base,
+            Some(height) => height == restart.base_height,
             // The first command may have had a disk with later blocks, which is gone by now.
-            None => self.last_block <= restart.base,
+            None => self.last_surviving_height <= restart.base_height,
         };
-        is_same_height && self.line.up_to(restart.base) == copy.timelines.up_to(restart.base)
+        is_same_height
+            && self.timelines.up_to(restart.base_height)
+                == copy.timelines.up_to(restart.base_height)
     }
 }

@@ -9,17 +9,17 @@ use serde::Serialize;
 
 use super::{
     new_site::UnapprovedRestart,
-    plan::{Disk, Flaw, Procedure},
-    planning::Plan,
+    plan::{DiskFlaw, Procedure, SurvivingDisk},
+    planning::RestorePlan,
     repeat::EarlierRestart,
     sources::HistorySources,
-    survey::Survey,
+    survey::RestoreSurvey,
 };
 use crate::backup::inspect::block_time;
 
 /// The output of `axolotl restore`. The names of the serialized fields are the keys of `--json`.
 #[derive(Serialize)]
-pub(super) struct Report {
+pub(super) struct RestoreReport {
     /// The surviving copies of the chain.
     found: Vec<SurvivingCopy>,
     /// Whether the site has a registry, original or restored.
@@ -98,8 +98,8 @@ impl From<&Position> for HeadSummary {
 }
 
 /// Lists the disks and the timelines of the backups.
-fn surviving_copies(survey: &Survey, plan: &Plan) -> Vec<SurvivingCopy> {
-    let of_disk = |disk: &Disk, kind| SurvivingCopy {
+fn surviving_copies(survey: &RestoreSurvey, plan: &RestorePlan) -> Vec<SurvivingCopy> {
+    let of_disk = |disk: &SurvivingDisk, kind| SurvivingCopy {
         source: disk.name.clone(),
         kind,
         end: disk.position().into(),
@@ -108,17 +108,17 @@ fn surviving_copies(survey: &Survey, plan: &Plan) -> Vec<SurvivingCopy> {
     let mut copies = Vec::new();
     for disk in &survey.disks {
         let kind = match disk.flaw {
-            Some(Flaw::OldCopy) => "old copy",
-            Some(Flaw::Damaged) => "damaged",
-            None if disk.has_seat_at(&plan.end) => "validator",
+            Some(DiskFlaw::OldCopy) => "old copy",
+            Some(DiskFlaw::Damaged) => "damaged",
+            None if disk.can_vote_at(&plan.end) => "validator",
             None => "node",
         };
         copies.push(of_disk(disk, kind));
     }
-    for disk in &survey.forked {
+    for disk in &survey.forked_disks {
         copies.push(of_disk(disk, FORKED_KIND));
     }
-    for disk in &survey.superseded {
+    for disk in &survey.superseded_disks {
         copies.push(of_disk(disk, "superseded"));
     }
 
@@ -140,10 +140,10 @@ fn surviving_copies(survey: &Survey, plan: &Plan) -> Vec<SurvivingCopy> {
     copies
 }
 
-impl Report {
+impl RestoreReport {
     pub(super) fn new(
-        survey: &Survey,
-        plan: &Plan,
+        survey: &RestoreSurvey,
+        plan: &RestorePlan,
         history: &HistorySources,
         consent_flags: Vec<&'static str>,
     ) -> Self {
@@ -158,22 +158,22 @@ impl Report {
 
         Self {
             found: surviving_copies(survey, plan),
-            has_registry: survey.registry.is_some(),
+            has_registry: survey.registry_dir.is_some(),
             procedure: plan.procedure,
             end: (&plan.end).into(),
             block_hash: plan.end.hash,
             genesis_hash: plan.end.genesis,
             oldest_block: is_restart.then(|| history.oldest_block()),
-            stranded: history.stranded(),
+            stranded: history.blocks_below_gap(),
             lost_from_archive: history.lost_from_archive(),
-            finishes: plan.finishes,
-            epoch: plan.epoch,
+            finishes: plan.earlier_restart,
+            epoch: plan.new_epoch,
             offline_keys,
             to_approve: None,
             needs: consent_flags,
             restored: false,
             certified: survey
-                .certified(&plan.end)
+                .highest_certificate(&plan.end)
                 .map(|certificate| certificate.height),
             timestamp: plan.end.timestamp,
             origin: survey.origin(),
@@ -192,7 +192,11 @@ impl Report {
 
     /// Returns the error of a failed restore unchanged. If only approvals are missing, first prints
     /// the JSON report, from which a script learns which files must be approved.
-    pub(super) fn fail(&mut self, error: anyhow::Error, is_json: bool) -> anyhow::Error {
+    pub(super) fn report_missing_approvals(
+        &mut self,
+        error: anyhow::Error,
+        is_json: bool,
+    ) -> anyhow::Error {
         self.to_approve = error.downcast_ref().cloned();
         if is_json && self.to_approve.is_some() {
             // Ignore a failure to print. A closed pipe gives exit code 0, so returning that error
@@ -203,7 +207,7 @@ impl Report {
     }
 
     /// Returns the outcome of a restart in one line.
-    pub(super) fn continuation(&self) -> String {
+    pub(super) fn restart_summary(&self) -> String {
         format!(
             "The chain continues above block {} in epoch {}. Take new backups, and wipe old disks that reappear.",
             self.end.height,
@@ -329,7 +333,7 @@ impl Report {
         if let Some(restart) = self.finishes {
             let text = format!(
                 "the chain was already restarted from block {}, so this command only finishes that. {}",
-                restart.base,
+                restart.base_height,
                 restart.how_to_abandon()
             );
             lines.push(("Repeated", text));

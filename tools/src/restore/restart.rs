@@ -17,10 +17,10 @@ use axolotl_registry_server::adopt::{accept_loss, appointment_path, carry_over, 
 use axolotl_settings::Role;
 
 use super::{
-    chain::Inputs,
-    history::{Deferred, Readable},
-    new_site::{NewSite, Signer},
-    pipeline::Restore,
+    chain::ChainInputs,
+    history::{DeferredHistory, ReadableSources},
+    new_site::{NewSite, RestartSigner},
+    pipeline::PlannedRestore,
     settings,
 };
 use crate::{
@@ -36,7 +36,7 @@ use crate::{
 const ADMIN_TOKEN_FILE: &str = "admin_token";
 
 /// Fails if the chain has owners. Each owner starts its own validators, so this command cannot.
-pub(super) fn check_unowned(end: &Position) -> anyhow::Result<()> {
+pub(super) fn check_has_no_owners(end: &Position) -> anyhow::Result<()> {
     ensure!(
         end.ownership.is_none(),
         "the owners of this chain start their own validators, and approve a restart; write its files with --unpack DIR, and \
@@ -46,15 +46,15 @@ pub(super) fn check_unowned(end: &Position) -> anyhow::Result<()> {
 }
 
 /// Checks, before anything is stopped, that the chain can be restarted here and runs nowhere.
-pub(super) async fn check(restore: &Restore<'_>) -> anyhow::Result<()> {
+pub(super) async fn check(restore: &PlannedRestore<'_>) -> anyhow::Result<()> {
     let survey = &restore.survey;
-    check_unowned(&restore.plan.end)?;
+    check_has_no_owners(&restore.plan.end)?;
 
     let running_validator = survey
         .disks
         .iter()
-        .chain(&survey.forked)
-        .find(|disk| disk.state.is_running && disk.has_seat_at(disk.position()));
+        .chain(&survey.forked_disks)
+        .find(|disk| disk.state.is_running && disk.can_vote_at(disk.position()));
     if let Some(disk) = running_validator {
         anyhow::bail!(
             "the validator {} still runs, and a restart would fork its chain; stop it first (`axolotl down`)",
@@ -63,18 +63,18 @@ pub(super) async fn check(restore: &Restore<'_>) -> anyhow::Result<()> {
     }
 
     // Fail now if no valid authority key can be found.
-    signer(restore).await?;
+    find_signer(restore).await?;
 
     // Only a registry's store has the addresses of the old nodes.
     if survey.stores.is_empty() {
         old_site::warn_if_unnamed(&restore.args.old_node);
     }
-    restore.ensure_alone().await
+    restore.ensure_chain_runs_nowhere_else().await
 }
 
 /// Finds the authority key. In order of precedence, it comes from `--authority-key`,
 /// `AUTHORITY_COMMAND`, the registry's key file, or the backup.
-async fn authority_key(restore: &Restore<'_>) -> anyhow::Result<AuthorityKey> {
+async fn authority_key(restore: &PlannedRestore<'_>) -> anyhow::Result<AuthorityKey> {
     let survey = &restore.survey;
     let named_file = restore.args.authority_key.as_ref();
     if named_file.is_none()
@@ -89,11 +89,11 @@ async fn authority_key(restore: &Restore<'_>) -> anyhow::Result<AuthorityKey> {
         .text(Role::Registry, "AUTHORITY_KEY_FILE")
         .map(PathBuf::from);
     let registry_file = configured_file
-        .or_else(|| Some(survey.registry.as_ref()?.join("authority_key")))
+        .or_else(|| Some(survey.registry_dir.as_ref()?.join("authority_key")))
         .filter(|file| file.exists());
     let key = match named_file.or(registry_file.as_ref()) {
         Some(file) => read_authority_key(&restore.startup, file)?,
-        None => survey.registry_backup().and_then(|backup| backup.key.clone()).context(
+        None => survey.registry_backup().and_then(|backup| backup.authority_key.clone()).context(
             "the authority key is lost; name a backup that has it, pass --authority-key, or set AUTHORITY_COMMAND and AUTHORITY_PUBLIC_KEY",
         )?,
     };
@@ -102,7 +102,10 @@ async fn authority_key(restore: &Restore<'_>) -> anyhow::Result<AuthorityKey> {
 
 /// Finds the newest appointment of `key` in the surviving registry, the backup and the disks, or
 /// else beside the key's file. Ignores appointments of an older generation than the chain's.
-fn appointment_of(restore: &Restore<'_>, key: PublicKey) -> anyhow::Result<Option<Appointment>> {
+fn appointment_of(
+    restore: &PlannedRestore<'_>,
+    key: PublicKey,
+) -> anyhow::Result<Option<Appointment>> {
     let survey = &restore.survey;
     let read_from = |directory: Option<&Path>| {
         directory.map_or(Ok(None), |directory| {
@@ -113,7 +116,7 @@ fn appointment_of(restore: &Restore<'_>, key: PublicKey) -> anyhow::Result<Optio
         appointment.key == key && appointment.generation >= restore.plan.end.generation
     };
 
-    let in_registry = read_from(survey.registry.as_deref())?;
+    let in_registry = read_from(survey.registry_dir.as_deref())?;
     let in_backup = survey
         .registry_backup()
         .and_then(|backup| backup.contents.appointment.clone());
@@ -138,7 +141,7 @@ fn appointment_of(restore: &Restore<'_>, key: PublicKey) -> anyhow::Result<Optio
 }
 
 /// Returns the key that signs the restart, checked against the backup's genesis.
-pub(super) async fn signer(restore: &Restore<'_>) -> anyhow::Result<Signer> {
+pub(super) async fn find_signer(restore: &PlannedRestore<'_>) -> anyhow::Result<RestartSigner> {
     let key = authority_key(restore).await?;
     let appointment = match &restore.args.appointment {
         Some(file) => Some(read_json(file)?),
@@ -153,15 +156,18 @@ pub(super) async fn signer(restore: &Restore<'_>) -> anyhow::Result<Signer> {
     if let Some(backup) = &restore.survey.backup {
         check_authority(&backup.spec, None, key.public(), appointment.as_ref())?;
     }
-    Ok(Signer { key, appointment })
+    Ok(RestartSigner { key, appointment })
 }
 
 /// Stages the new validators and their registry, and returns the history that they start without.
 /// The site must be stopped.
-pub(super) async fn stage(restore: &Restore<'_>, staging: &Staging) -> anyhow::Result<Deferred> {
+pub(super) async fn stage(
+    restore: &PlannedRestore<'_>,
+    staging: &Staging,
+) -> anyhow::Result<DeferredHistory> {
     let end = &restore.plan.end;
-    let inputs = Inputs::of(restore)?;
-    let signer = signer(restore).await?;
+    let inputs = ChainInputs::of(restore)?;
+    let signer = find_signer(restore).await?;
     check_authority(
         &inputs.spec,
         None,
@@ -169,14 +175,14 @@ pub(super) async fn stage(restore: &Restore<'_>, staging: &Staging) -> anyhow::R
         signer.appointment.as_ref(),
     )?;
 
-    let sources = Readable::of_restart(restore, inputs.disk.as_deref())?;
-    let deferred = Deferred::of_restart(restore, &sources);
+    let sources = ReadableSources::of_restart(restore, inputs.state_disk.as_deref())?;
+    let deferred = DeferredHistory::of_restart(restore, &sources);
 
     // If an earlier run has signed the record, the staged validators have the chain already.
-    let chain = restore.work.join("chain");
+    let chain = restore.work_dir.join("chain");
     if !staging.record().exists() {
-        let above_deferred = deferred.blocks.last().map(Height::next);
-        let oldest = above_deferred.unwrap_or(restore.history.oldest_block());
+        let above_deferred = deferred.promised_blocks.last().map(Height::next);
+        let oldest = above_deferred.unwrap_or(restore.history_sources.oldest_block());
         inputs.assemble(restore, &chain, &sources, oldest)?;
     }
 
@@ -184,19 +190,19 @@ pub(super) async fn stage(restore: &Restore<'_>, staging: &Staging) -> anyhow::R
         startup: &restore.startup,
         staging,
         spec: &inputs.spec,
-        genesis: &inputs.genesis,
+        genesis_file: &inputs.genesis_file,
         genesis_head: &inputs.genesis_head,
-        chain: &chain,
-        base: end.hash,
-        nodes: restore.target.nodes(restore.args),
-        default_nodes: end.validators.len().min(restore.site.max_validators()),
-        epoch: restore.plan.epoch.map(|epoch| epoch.0),
+        chain_directory: &chain,
+        base_hash: end.hash,
+        requested_validators: restore.target.validator_count(restore.args),
+        default_validators: end.validators.len().min(restore.site.max_validators()),
+        epoch: restore.plan.new_epoch.map(|epoch| epoch.0),
         signer: &signer,
     };
-    let signed = site.build(restore.ensure_alone()).await?;
+    let signed = site.build(restore.ensure_chain_runs_nowhere_else()).await?;
 
     // Keep the old registry's admin token, and the decisions in its store.
-    if let Some(old_registry) = &restore.survey.registry {
+    if let Some(old_registry) = &restore.survey.registry_dir {
         let token = old_registry.join(ADMIN_TOKEN_FILE);
         if token.exists() {
             copy_text(&token, &staging.registry().join(ADMIN_TOKEN_FILE))?;
@@ -206,7 +212,7 @@ pub(super) async fn stage(restore: &Restore<'_>, staging: &Staging) -> anyhow::R
         // Keep the requested number of validators only if the chain had reached it. Otherwise a
         // setting may have overridden that request since.
         let was_target_reached = old_store
-            .target
+            .validator_target
             .is_some_and(|scaled| scaled.target == end.validators.len());
         let keeps_target = was_target_reached && restore.args.nodes.is_none();
         carry_over(&staging.registry(), old_store, keeps_target)?;
@@ -222,7 +228,7 @@ pub(super) async fn stage(restore: &Restore<'_>, staging: &Staging) -> anyhow::R
 
 /// Returns the old blocks that the new registry accepts as lost. It reports any other block that no
 /// node holds as missing.
-fn accepted_loss(restore: &Restore<'_>) -> BlockRanges {
+fn accepted_loss(restore: &PlannedRestore<'_>) -> BlockRanges {
     let survey = &restore.survey;
     let blocks_below =
         |height: Height| BlockRanges::of(survey.origin().first_block(), Height(height.0 - 1));
@@ -231,7 +237,8 @@ fn accepted_loss(restore: &Restore<'_>) -> BlockRanges {
         .store_to_keep(&restore.plan.end)
         .map(|stored| stored.accepted_loss.blocks.clone())
         .unwrap_or_default();
-    let still_lost = blocks_below(restore.history.oldest_block()).intersection(&accepted_before);
+    let still_lost =
+        blocks_below(restore.history_sources.oldest_block()).intersection(&accepted_before);
 
     // A surviving site may have been missing blocks whose loss no operator has accepted. Its
     // restart accepts no further loss, so that those blocks are still reported.
@@ -240,27 +247,29 @@ fn accepted_loss(restore: &Restore<'_>) -> BlockRanges {
     if site_survives {
         return still_lost;
     }
-    still_lost.union(&blocks_below(restore.history.floor()))
+    still_lost.union(&blocks_below(
+        restore.history_sources.lowest_expected_block(),
+    ))
 }
 
 /// Writes the snapshot, the genesis, the registry's backup and the settings to a new directory.
 /// From these files each owner can create its own validator, or an operator a registry.
-pub(super) fn unpack(restore: &Restore<'_>, directory: &Path) -> anyhow::Result<()> {
-    let inputs = Inputs::of(restore)?;
-    let files = restore.work.join("unpacked");
+pub(super) fn unpack(restore: &PlannedRestore<'_>, directory: &Path) -> anyhow::Result<()> {
+    let inputs = ChainInputs::of(restore)?;
+    let files = restore.work_dir.join("unpacked");
     create_private_dir(&files)?;
 
-    let sources = Readable::of_restart(restore, inputs.disk.as_deref())?;
-    let oldest = restore.history.oldest_block();
-    let chain = inputs.assemble(restore, &restore.work.join("chain"), &sources, oldest)?;
+    let sources = ReadableSources::of_restart(restore, inputs.state_disk.as_deref())?;
+    let oldest = restore.history_sources.oldest_block();
+    let chain = inputs.assemble(restore, &restore.work_dir.join("chain"), &sources, oldest)?;
 
     let snapshot = files.join(CHAIN);
     let mut file = File::create_new(&snapshot).at("create", &snapshot)?;
     chain.snapshots().stream(&mut file, true)?;
     file.sync_all().at("sync", &snapshot)?;
-    copy_text(&inputs.genesis, &files.join(GENESIS))?;
+    copy_text(&inputs.genesis_file, &files.join(GENESIS))?;
 
-    if let Some(refusal) = restore.plan.refusal {
+    if let Some(refusal) = restore.plan.restart_refusal {
         // This chain must not be restarted, so leave out the registry's backup, which has the key
         // that could sign a restart.
         fs::rename(&files, directory).at("rename to", directory)?;
@@ -282,14 +291,14 @@ pub(super) fn unpack(restore: &Restore<'_>, directory: &Path) -> anyhow::Result<
 
     // The old chain may still run, since these files also serve to restore only a registry. Suggest
     // its nodes' addresses, so that `snapshot restart sign` can check that they are off.
-    let addresses = restore.known_addresses();
+    let addresses = restore.outside_rpc_addresses();
     let old_nodes = addresses
         .iter()
         .map(|url| format!(" --old-node {}", quoted(url)));
     output::note(&format!(
         "Wrote {}, and started nothing. Only if the validators are lost too, restart from its snapshot with --epoch {}{} (docs/disasters.md).",
         directory.display(),
-        restore.plan.epoch.unwrap_or_default(),
+        restore.plan.new_epoch.unwrap_or_default(),
         old_nodes.collect::<String>()
     ));
     Ok(())

@@ -20,7 +20,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    pipeline::Restore,
+    pipeline::PlannedRestore,
     plan::{Procedure, survivors},
     site,
 };
@@ -47,7 +47,7 @@ const QUIET_PERIOD: Duration = Duration::from_secs(15);
 const PERMANENT_REFUSALS: [&str; 2] = ["not_approved", "not_appointed"];
 
 /// Checks, before anything is stopped, that a lost registry can be restored and runs nowhere.
-pub(super) async fn check_registry(restore: &Restore<'_>) -> anyhow::Result<()> {
+pub(super) async fn check_registry(restore: &PlannedRestore<'_>) -> anyhow::Result<()> {
     let backup = restore.survey.backup.as_ref();
     let (backup, registry_backup) = backup.zip(restore.survey.registry_backup()).context("the registry is lost; name a backup as SOURCE. With only the authority key, see `axolotl registry adopt`")?;
     let saved = &registry_backup.contents;
@@ -92,14 +92,17 @@ pub(super) async fn check_registry(restore: &Restore<'_>) -> anyhow::Result<()> 
 
     // If the site has a registry from an earlier restore, that registry may be writing to the
     // archive. A growing archive then does not show that the old site runs.
-    match restore.survey.registry {
+    match restore.survey.registry_dir {
         Some(_) => Ok(()),
-        None => restore.ensure_archive_is_still().await,
+        None => restore.ensure_archives_are_idle().await,
     }
 }
 
 /// Stages a registry's data directory from the registry's backup.
-pub(super) fn stage_registry(restore: &Restore<'_>, staging: &Staging) -> anyhow::Result<()> {
+pub(super) fn stage_registry(
+    restore: &PlannedRestore<'_>,
+    staging: &Staging,
+) -> anyhow::Result<()> {
     let backup = restore
         .survey
         .backup
@@ -129,9 +132,9 @@ pub(super) fn stage_registry(restore: &Restore<'_>, staging: &Staging) -> anyhow
     };
 
     // The registry keeps a large genesis in files beside its store.
-    if is_large(&backup.genesis) {
-        copy_text(&backup.genesis, &directory.join(GENESIS_FILE))?;
-        if let Some(summary) = genesis_of(&backup.genesis)?.0.summary() {
+    if is_large(&backup.genesis_file) {
+        copy_text(&backup.genesis_file, &directory.join(GENESIS_FILE))?;
+        if let Some(summary) = genesis_of(&backup.genesis_file)?.0.summary() {
             write_atomic(
                 &directory.join(SUMMARY_FILE),
                 &serde_json::to_vec(&summary)?,
@@ -144,7 +147,7 @@ pub(super) fn stage_registry(restore: &Restore<'_>, staging: &Staging) -> anyhow
     install(
         &directory,
         &key_file,
-        registry.key.as_ref(),
+        registry.authority_key.as_ref(),
         password.as_deref().map(String::as_str),
         &contents,
     )
@@ -152,7 +155,7 @@ pub(super) fn stage_registry(restore: &Restore<'_>, staging: &Staging) -> anyhow
 
 /// A takeover or forced recovery that the operator has consented to. The restored registry waits
 /// for this decision before it continues the chain.
-pub(super) struct Decision {
+pub(super) struct RecoveryDecision {
     /// `true` for a forced recovery, and `false` for a takeover.
     accepts_loss: bool,
     /// The offline keys' approvals of a forced recovery.
@@ -161,9 +164,9 @@ pub(super) struct Decision {
     survivors: Vec<(String, Height)>,
 }
 
-impl Decision {
+impl RecoveryDecision {
     /// Returns the decision that the plan needs, if it needs one.
-    pub(super) fn of(restore: &Restore<'_>) -> anyhow::Result<Option<Self>> {
+    pub(super) fn of(restore: &PlannedRestore<'_>) -> anyhow::Result<Option<Self>> {
         let approvals = match restore.args.approvals.as_deref() {
             Some(file) => read_json(file)?,
             None => Vec::new(),
@@ -218,7 +221,7 @@ impl Decision {
     ///
     /// Returns only if the registry refuses permanently. After success the future stays pending,
     /// because the caller races it against the start of the chain.
-    pub(super) async fn pass_on(
+    pub(super) async fn submit(
         &self,
         startup: &Startup,
         sources: &Sources,
@@ -229,7 +232,7 @@ impl Decision {
             sleep(POLL_INTERVAL).await;
 
             // Create the client each time: a starting registry has no socket or token at first.
-            let Some(registry) = &site::operator(startup, sources) else {
+            let Some(registry) = &site::registry_client(startup, sources) else {
                 continue;
             };
             let Ok(status) = registry.status().await else {

@@ -192,7 +192,7 @@ pub(super) fn apply(
 ///
 /// # Errors
 /// When the file cannot be written.
-pub(super) fn file_of(site: &SiteArgs, sources: &Sources) -> anyhow::Result<PathBuf> {
+pub(super) fn ensure_restored_file(site: &SiteArgs, sources: &Sources) -> anyhow::Result<PathBuf> {
     let directory = site.directory()?.join(RESTORED);
     let file = directory.join(FILE);
     if sources.config.as_ref().is_none_or(|used| used.path != file) {
@@ -227,7 +227,7 @@ pub(super) fn write(saved: &SavedSettings, directory: &Path) -> anyhow::Result<(
 
 /// Returns the names of the security, spare and history settings that the chain had, and that
 /// `sources` omit or leave at their defaults.
-pub(super) fn lacking(saved: &SavedSettings, sources: &Sources) -> Vec<String> {
+pub(super) fn omitted_settings(saved: &SavedSettings, sources: &Sources) -> Vec<String> {
     let mut names = BTreeSet::new();
     for setting in saved.all() {
         let name = setting.name.as_str();

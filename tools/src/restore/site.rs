@@ -132,7 +132,7 @@ impl Site {
 
 /// Returns an operator's client of the site's registry, if the registry runs. Does not lock the
 /// site.
-pub(super) fn operator(startup: &Startup, sources: &Sources) -> Option<RegistryClient> {
+pub(super) fn registry_client(startup: &Startup, sources: &Sources) -> Option<RegistryClient> {
     let chain = if startup.site.docker {
         let network = crate::local::docker::network(sources);
         LocalChain::containers(Some(&network)).ok()?.pop()?

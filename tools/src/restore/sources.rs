@@ -16,15 +16,15 @@ use axolotl_ledger::ChainSpec;
 
 use super::{
     backup::{Backup, snapshot_holdings},
-    plan::Disk,
-    planning::Plan,
-    survey::Survey,
+    plan::SurvivingDisk,
+    planning::RestorePlan,
+    survey::RestoreSurvey,
 };
 use crate::{backup::single::Single, snapshot::genesis_of};
 
 /// Where a source is read.
 #[derive(Clone)]
-pub(super) enum Location {
+pub(super) enum SourceLocation {
     /// The data of one of the site's nodes.
     SiteDisk { label: String },
     /// A data directory outside the site.
@@ -37,8 +37,8 @@ pub(super) enum Location {
     DestinationArchive,
 }
 
-impl Location {
-    fn of_disk(disk: &Disk) -> Self {
+impl SourceLocation {
+    fn of_disk(disk: &SurvivingDisk) -> Self {
         if disk.is_in_site {
             Self::SiteDisk {
                 label: disk.name.clone(),
@@ -51,8 +51,8 @@ impl Location {
 
 /// A disk or backup with blocks of the planned chain.
 #[derive(Clone)]
-pub(super) struct Source {
-    pub(super) location: Location,
+pub(super) struct HistorySource {
+    pub(super) location: SourceLocation,
     pub(super) blocks: BlockRanges,
     /// Whether the more trusted sources have all of its blocks. It is still useful if one of those
     /// turns out to be damaged.
@@ -62,26 +62,26 @@ pub(super) struct Source {
 /// The sources of all blocks up to a plan's last one.
 pub(super) struct HistorySources {
     /// The sources, the most trusted first.
-    pub(super) sources: Vec<Source>,
+    pub(super) sources: Vec<HistorySource>,
     /// Blocks that an archive should have, but whose packs are gone.
-    lost_packs: BlockRanges,
+    blocks_of_lost_packs: BlockRanges,
     /// The timelines that lead to the plan's last block.
-    line: Timelines,
+    timelines: Timelines,
     /// The chain's first block.
-    first: Height,
+    first_height: Height,
     /// The plan's last block.
-    end: Height,
+    last_height: Height,
 }
 
 impl HistorySources {
     /// Collects the sources of a plan.
-    pub(super) fn of(survey: &Survey, plan: &Plan) -> Self {
+    pub(super) fn of(survey: &RestoreSurvey, plan: &RestorePlan) -> Self {
         let mut history = Self {
             sources: Vec::new(),
-            lost_packs: BlockRanges::default(),
-            line: plan.end.timelines.clone(),
-            first: survey.origin().first_block(),
-            end: plan.end.height,
+            blocks_of_lost_packs: BlockRanges::default(),
+            timelines: plan.end.timelines.clone(),
+            first_height: survey.origin().first_block(),
+            last_height: plan.end.height,
         };
 
         // The disk with the restart's state comes first. Backups come before the other disks,
@@ -91,12 +91,12 @@ impl HistorySources {
             history.add_disk(disk);
         }
         if let Some(backup) = &survey.backup {
-            history.add_backup(backup, Location::SourceArchive);
+            history.add_backup(backup, SourceLocation::SourceArchive);
         }
-        if let Some(archive) = &survey.destination {
-            history.add_backup(archive, Location::DestinationArchive);
+        if let Some(archive) = &survey.destination_archive {
+            history.add_backup(archive, SourceLocation::DestinationArchive);
         }
-        for disk in survey.disks.iter().chain(&survey.superseded) {
+        for disk in survey.disks.iter().chain(&survey.superseded_disks) {
             if state_disk.is_none_or(|state_disk| state_disk.name != disk.name) {
                 history.add_disk(disk);
             }
@@ -111,15 +111,15 @@ impl HistorySources {
 
         // The height at which a forked disk left the chain is unknown, so such a disk only supplies
         // blocks that no other source has. That is safe: nodes refuse a block of the wrong branch.
-        for disk in &survey.forked {
+        for disk in &survey.forked_disks {
             let missing = history.copies().missing(&history.shared_with_disk(disk));
-            history.add(Location::of_disk(disk), &missing);
+            history.add(SourceLocation::of_disk(disk), &missing);
         }
         history
     }
 
     /// Returns which blocks each source holds.
-    fn copies(&self) -> Copies<&Location> {
+    fn copies(&self) -> Copies<&SourceLocation> {
         let sources = self.sources.iter();
         sources
             .map(|source| (&source.location, source.blocks.clone()))
@@ -127,13 +127,13 @@ impl HistorySources {
     }
 
     /// Adds a source, unless none of its blocks is in the range of the planned chain.
-    fn add(&mut self, location: Location, blocks: &BlockRanges) {
-        let blocks = blocks.intersection(&BlockRanges::of(self.first, self.end));
+    fn add(&mut self, location: SourceLocation, blocks: &BlockRanges) {
+        let blocks = blocks.intersection(&BlockRanges::of(self.first_height, self.last_height));
         if blocks.is_empty() {
             return;
         }
         let is_redundant = self.copies().missing(&blocks).is_empty();
-        self.sources.push(Source {
+        self.sources.push(HistorySource {
             location,
             blocks,
             is_redundant,
@@ -143,33 +143,35 @@ impl HistorySources {
     /// Returns the planned chain's blocks in a copy that holds `oldest` up to `position`.
     fn shared_with(&self, oldest: Height, position: &Position) -> BlockRanges {
         let held = BlockRanges::of(oldest, position.height);
-        shared_blocks(&self.line, &position.timelines, &held)
+        shared_blocks(&self.timelines, &position.timelines, &held)
     }
 
-    fn shared_with_disk(&self, disk: &Disk) -> BlockRanges {
+    fn shared_with_disk(&self, disk: &SurvivingDisk) -> BlockRanges {
         self.shared_with(disk.state.holdings.oldest_block, disk.position())
     }
 
-    fn add_disk(&mut self, disk: &Disk) {
-        self.add(Location::of_disk(disk), &self.shared_with_disk(disk));
+    fn add_disk(&mut self, disk: &SurvivingDisk) {
+        self.add(SourceLocation::of_disk(disk), &self.shared_with_disk(disk));
     }
 
     /// Adds a backup. `archive_location` applies unless the backup is a snapshot file.
-    fn add_backup(&mut self, backup: &Backup, archive_location: Location) {
+    fn add_backup(&mut self, backup: &Backup, archive_location: SourceLocation) {
         let location = match backup.snapshot() {
-            Some(path) => Location::Snapshot(path.to_owned(), Arc::clone(&backup.spec)),
+            Some(path) => SourceLocation::Snapshot(path.to_owned(), Arc::clone(&backup.spec)),
             None => archive_location,
         };
-        self.add(location, &backup.history(&self.line).holds());
-        self.lost_packs = self.lost_packs.union(&backup.lost_packs(&self.line));
+        self.add(location, &backup.history(&self.timelines).holds());
+        self.blocks_of_lost_packs = self
+            .blocks_of_lost_packs
+            .union(&backup.lost_packs(&self.timelines));
     }
 
     /// Adds a snapshot file that the command was not asked to restore, unless it is known to have
     /// no block that the other sources lack.
-    fn add_snapshot(&mut self, path: &Path, survey: &Survey) -> anyhow::Result<()> {
+    fn add_snapshot(&mut self, path: &Path, survey: &RestoreSurvey) -> anyhow::Result<()> {
         let missing = self
             .copies()
-            .missing(&BlockRanges::of(self.first, self.end));
+            .missing(&BlockRanges::of(self.first_height, self.last_height));
 
         // A backup's manifest lists the snapshot's blocks, which saves opening the file.
         let backup_dir = path.parent().map(Single::at);
@@ -188,40 +190,40 @@ impl HistorySources {
 
         // Manifests of version 0.6 list no timelines. With such a manifest, or with none, the
         // timelines must be read from the snapshot's state.
-        let blocks = match manifest.and_then(|manifest| manifest.blocks_on(&self.line)) {
+        let blocks = match manifest.and_then(|manifest| manifest.blocks_on(&self.timelines)) {
             Some(blocks) => blocks,
             None => {
                 let holdings = snapshot_holdings(path, &spec)?;
                 self.shared_with(holdings.oldest_block, &holdings.position)
             }
         };
-        self.add(Location::Snapshot(path.to_owned(), spec), &blocks);
+        self.add(SourceLocation::Snapshot(path.to_owned(), spec), &blocks);
         Ok(())
     }
 
     /// Returns the lowest block that can be restored: the sources have every block from there on.
     pub(super) fn oldest_block(&self) -> Height {
-        let oldest = self.copies().oldest_restorable(self.end);
-        oldest.unwrap_or(self.end).max(self.first)
+        let oldest = self.copies().oldest_restorable(self.last_height);
+        oldest.unwrap_or(self.last_height).max(self.first_height)
     }
 
     /// Returns the blocks that survive below a gap, and cannot be restored until it is filled.
-    pub(super) fn stranded(&self) -> BlockRanges {
-        let restorable = BlockRanges::of(self.oldest_block(), self.end);
+    pub(super) fn blocks_below_gap(&self) -> BlockRanges {
+        let restorable = BlockRanges::of(self.oldest_block(), self.last_height);
         self.copies().held_blocks().without(&restorable)
     }
 
     /// Returns the blocks that an archive has lost, and that no other source has.
     pub(super) fn lost_from_archive(&self) -> BlockRanges {
-        let planned = BlockRanges::of(self.first, self.end);
+        let planned = BlockRanges::of(self.first_height, self.last_height);
         self.copies()
-            .missing(&self.lost_packs.intersection(&planned))
+            .missing(&self.blocks_of_lost_packs.intersection(&planned))
     }
 
     /// Returns the lowest block that any source has, or should have. Blocks below it do not count
     /// as missing from the restored chain.
-    pub(super) fn floor(&self) -> Height {
-        let expected = self.stranded().union(&self.lost_from_archive());
+    pub(super) fn lowest_expected_block(&self) -> Height {
+        let expected = self.blocks_below_gap().union(&self.lost_from_archive());
         expected.first().unwrap_or(self.oldest_block())
     }
 }

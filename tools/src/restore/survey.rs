@@ -10,7 +10,7 @@ use axolotl_chain::Position;
 use axolotl_client::output;
 use axolotl_common::{CommitCertificate, Epoch, FrontierGap, Hash, Origin, error_chain};
 use axolotl_registry::store::{self, Store};
-use axolotl_registry_core::stored::Stored;
+use axolotl_registry_core::stored::StoreContents;
 use axolotl_registry_server::restored_from;
 use axolotl_settings::{Role, Sources};
 use axolotl_storage::DataDir;
@@ -18,7 +18,7 @@ use axolotl_storage::DataDir;
 use super::{
     RestoreArgs,
     backup::{Backup, RegistryBackup},
-    plan::Disk,
+    plan::SurvivingDisk,
     site::{self, Site},
 };
 use crate::{
@@ -31,29 +31,29 @@ use crate::{
 
 /// Everything that survives of a chain, in the site and outside it.
 #[derive(Default)]
-pub(super) struct Survey {
+pub(super) struct RestoreSurvey {
     /// The archive, single backup or snapshot file that the command restores from.
     pub(super) backup: Option<Backup>,
     /// The archive to which the restored chain will write, if it exists and is not `backup`.
     /// No plan continues from it, but its epochs and its old blocks count.
-    pub(super) destination: Option<Backup>,
+    pub(super) destination_archive: Option<Backup>,
     /// Snapshot files that may have old blocks: earlier backups in the directory of `backup`, and
     /// the sources of the site's last restore.
     pub(super) other_snapshots: Vec<PathBuf>,
     /// The site's disks, and those of `--disk`.
-    pub(super) disks: Vec<Disk>,
+    pub(super) disks: Vec<SurvivingDisk>,
     /// Disks that earlier restores of this site have replaced or read.
-    pub(super) superseded: Vec<Disk>,
+    pub(super) superseded_disks: Vec<SurvivingDisk>,
     /// Disks whose blocks contradict the archive. No plan continues from them.
-    pub(super) forked: Vec<Disk>,
+    pub(super) forked_disks: Vec<SurvivingDisk>,
     /// The site's disks that cannot be read, each as "label: cause".
-    pub(super) unreadable: Vec<String>,
+    pub(super) unreadable_disks: Vec<String>,
     /// Data directory of the site's registry, if its store has a genesis.
-    pub(super) registry: Option<PathBuf>,
+    pub(super) registry_dir: Option<PathBuf>,
     /// The store of the site's registry and then that of the backup, as far as they exist.
-    pub(super) stores: Vec<Stored>,
+    pub(super) stores: Vec<StoreContents>,
     /// Whether `RECOVERY_TRUST` is `byzantine`.
-    pub(super) suspects_liars: bool,
+    pub(super) assumes_byzantine_survivors: bool,
 }
 
 /// Reads the store of the site's registry, whether or not the registry runs.
@@ -62,8 +62,8 @@ async fn read_site_store(
     startup: &Startup,
     sources: &Sources,
     work_dir: &Path,
-) -> anyhow::Result<Stored> {
-    let Some(client) = site::operator(startup, sources) else {
+) -> anyhow::Result<StoreContents> {
+    let Some(client) = site::registry_client(startup, sources) else {
         return Store::inspect(&store::directory(registry_dir), Store::load).context(
             "the site's registry cannot be read; if it is damaged, move its directory away",
         );
@@ -73,13 +73,13 @@ async fn read_site_store(
     // Remove the mark unless the registry really is a restored one that awaits its takeover.
     let mut stored = load_copy(&client.read("/backup").await?, &work_dir.join("own-store"))?;
     if !needs_take_over(&client.status().await?) {
-        stored.ledger.provenance = Default::default();
+        stored.ballot_state.provenance = Default::default();
     }
     Ok(stored)
 }
 
 /// Inspects a data directory that the site will not start.
-async fn inspect_outside_disk(path: &Path, startup: &Startup) -> anyhow::Result<Disk> {
+async fn inspect_outside_disk(path: &Path, startup: &Startup) -> anyhow::Result<SurvivingDisk> {
     // The path may name a node's directory in a home, which has its data one level down.
     let nested = path.join("data");
     let path = if nested.is_dir() {
@@ -88,7 +88,7 @@ async fn inspect_outside_disk(path: &Path, startup: &Startup) -> anyhow::Result<
         path.to_owned()
     };
 
-    Ok(Disk {
+    Ok(SurvivingDisk {
         name: path.display().to_string(),
         is_in_site: false,
         flaw: None,
@@ -116,7 +116,7 @@ fn superseded_directories(site_directory: &Path) -> Vec<PathBuf> {
     data_dirs
 }
 
-impl Survey {
+impl RestoreSurvey {
     /// Inspects the site's registry and disks, the backup, and the disks of `--disk`. Fails if they
     /// belong to different chains.
     pub(super) async fn take(
@@ -129,7 +129,7 @@ impl Survey {
     ) -> anyhow::Result<Self> {
         let trust = startup.plan.text(Role::Registry, "RECOVERY_TRUST");
         let mut survey = Self {
-            suspects_liars: trust
+            assumes_byzantine_survivors: trust
                 .is_some_and(|trust| trust.trim().eq_ignore_ascii_case("byzantine")),
             ..Self::default()
         };
@@ -139,7 +139,7 @@ impl Survey {
             let stored = read_site_store(&directory, startup, sources, work_dir).await?;
             if stored.genesis.is_some() {
                 survey.stores.push(stored);
-                survey.registry = Some(directory);
+                survey.registry_dir = Some(directory);
             }
         }
         if let Some(backup) = backup {
@@ -147,7 +147,7 @@ impl Survey {
                 let stored = load_copy(&saved.contents.store, &work_dir.join("saved-store"))?;
                 survey.stores.push(stored);
             }
-            survey.destination = backup.other_archive(args, startup, sources);
+            survey.destination_archive = backup.open_destination_archive(args, startup, sources);
             survey.other_snapshots = backup.earlier_snapshots();
             survey.backup = Some(backup);
         }
@@ -156,7 +156,7 @@ impl Survey {
         // unreadable disk that the operator has named is an error.
         for (name, state) in site.disks(startup).await? {
             match state {
-                Ok(state) => survey.disks.push(Disk {
+                Ok(state) => survey.disks.push(SurvivingDisk {
                     name,
                     is_in_site: true,
                     flaw: None,
@@ -164,7 +164,7 @@ impl Survey {
                 }),
                 Err(error) => {
                     let cause = error_chain(error.as_ref());
-                    survey.unreadable.push(format!("{name}: {cause}"));
+                    survey.unreadable_disks.push(format!("{name}: {cause}"));
                 }
             }
         }
@@ -188,7 +188,7 @@ impl Survey {
         startup: &Startup,
     ) -> anyhow::Result<()> {
         let mut paths = superseded_directories(&startup.site.directory()?);
-        if let Some(registry) = &self.registry {
+        if let Some(registry) = &self.registry_dir {
             match restored_from::read(registry) {
                 Ok(listed) => paths.extend(listed),
                 Err(error) => output::note(&format!("warning: {error:#}")),
@@ -219,7 +219,7 @@ impl Survey {
             match inspect_outside_disk(&path, startup).await {
                 // The home may have held another chain before.
                 Ok(disk) if genesis.is_some_and(|genesis| genesis != disk.position().genesis) => {}
-                Ok(disk) => self.superseded.push(disk),
+                Ok(disk) => self.superseded_disks.push(disk),
                 Err(error) => {
                     let cause = error_chain(error.as_ref());
                     output::note(&format!("warning: left out {}: {cause}", path.display()));
@@ -267,16 +267,16 @@ impl Survey {
         of_backup.or(of_disk).unwrap_or_default()
     }
 
-    fn all_disks(&self) -> impl Iterator<Item = &Disk> {
+    fn all_disks(&self) -> impl Iterator<Item = &SurvivingDisk> {
         self.disks
             .iter()
-            .chain(&self.superseded)
-            .chain(&self.forked)
+            .chain(&self.superseded_disks)
+            .chain(&self.forked_disks)
     }
 
     /// Returns the backup and the destination archive, as far as they exist.
     pub(super) fn backups(&self) -> impl Iterator<Item = &Backup> {
-        self.backup.iter().chain(&self.destination)
+        self.backup.iter().chain(&self.destination_archive)
     }
 
     /// Returns the highest epoch in any store, disk or backup, on any timeline.
@@ -292,8 +292,8 @@ impl Survey {
     /// Returns a file with the genesis document. Looks in the backup, then in `directory`, and then
     /// in the registry's data directory.
     pub(super) fn genesis_file(&self, directory: Option<&Path>) -> anyhow::Result<PathBuf> {
-        let of_backup = self.backup.iter().map(|backup| backup.genesis.clone());
-        let directories = directory.into_iter().chain(self.registry.as_deref());
+        let of_backup = self.backup.iter().map(|backup| backup.genesis_file.clone());
+        let directories = directory.into_iter().chain(self.registry_dir.as_deref());
         of_backup
             .chain(directories.map(|directory| directory.join(GENESIS)))
             .find(|file| file.exists())
@@ -301,10 +301,10 @@ impl Survey {
     }
 
     /// Returns the highest certificate that a store holds for the timeline of `end`.
-    pub(super) fn certified(&self, end: &Position) -> Option<&CommitCertificate> {
+    pub(super) fn highest_certificate(&self, end: &Position) -> Option<&CommitCertificate> {
         self.stores
             .iter()
-            .filter_map(|stored| stored.certified.as_ref())
+            .filter_map(|stored| stored.highest_certificate.as_ref())
             .filter(|certified| certified.timeline == end.timelines.current().epoch)
             .map(|certified| &certified.certificate)
             .max_by_key(|certificate| (certificate.epoch, certificate.height))
@@ -315,12 +315,12 @@ impl Survey {
     }
 
     /// Returns the store of the site's registry.
-    pub(super) fn own_store(&self) -> Option<&Stored> {
-        self.stores.first().filter(|_| self.registry.is_some())
+    pub(super) fn own_store(&self) -> Option<&StoreContents> {
+        self.stores.first().filter(|_| self.registry_dir.is_some())
     }
 
     /// Returns the store whose tokens, barred keys and node counts a restart from `end` keeps.
-    pub(super) fn store_to_keep(&self, end: &Position) -> Option<&Stored> {
+    pub(super) fn store_to_keep(&self, end: &Position) -> Option<&StoreContents> {
         // The site's store may predate an earlier restore. The backup's store is then newer.
         let timeline = end.timelines.current().epoch;
         let mut stores = self.stores.iter();
@@ -332,15 +332,15 @@ impl Survey {
     /// restored one that still awaits its takeover.
     pub(super) fn has_own_registry(&self) -> bool {
         self.own_store()
-            .is_some_and(|stored| !stored.ledger.provenance.is_unconfirmed())
+            .is_some_and(|stored| !stored.ballot_state.provenance.is_unconfirmed())
     }
 
-    /// Moves the disks that have forked from the archive to `forked`. `archived_end` is the
+    /// Moves the disks that have forked from the archive to `forked_disks`. `archived_end` is the
     /// archive's last block on the timeline that is restored.
     ///
     /// The archive's branch was acknowledged to clients first, so it is kept. Giving up a longer
     /// branch takes `--height`, unless an earlier restore has already given that branch up.
-    pub(super) fn set_forked_aside(
+    pub(super) fn set_forked_disks_aside(
         &mut self,
         archived_end: Option<&Position>,
         has_chosen_height: bool,
@@ -352,7 +352,7 @@ impl Survey {
         // A disk that is longer than the archive has a head that cannot be compared with it. But a
         // node that has seen the archive's certificate has recorded the conflict. One such record
         // marks all longer disks as forked.
-        let is_longer = |disk: &Disk| {
+        let is_longer = |disk: &SurvivingDisk| {
             let position = disk.position();
             archived_end.is_some_and(|end| {
                 position.timelines == end.timelines && position.height > end.height
@@ -361,7 +361,7 @@ impl Survey {
         let longer_disk_has_conflict = self.all_disks().any(|disk| {
             is_longer(disk) && disk.state.log.as_ref().is_some_and(|log| log.has_conflict)
         });
-        let is_forked = |disk: &Disk| {
+        let is_forked = |disk: &SurvivingDisk| {
             let position = disk.position();
             let differs_at_end = archived_end.is_some_and(|end| {
                 position.timelines == end.timelines
@@ -387,24 +387,24 @@ impl Survey {
                     end.height
                 );
             }
-            self.forked.push(disk);
+            self.forked_disks.push(disk);
         }
 
         // An earlier restore has already given up the forked disks among the superseded ones.
-        for disk in std::mem::take(&mut self.superseded) {
+        for disk in std::mem::take(&mut self.superseded_disks) {
             if !is_forked(&disk)? {
-                self.superseded.push(disk);
+                self.superseded_disks.push(disk);
             }
         }
         Ok(())
     }
 
     /// Fails if a disk of the site is unreadable: it may hold blocks that the plan would give up.
-    pub(super) fn check_readable(&self) -> anyhow::Result<()> {
+    pub(super) fn ensure_all_disks_readable(&self) -> anyhow::Result<()> {
         ensure!(
-            self.unreadable.is_empty(),
+            self.unreadable_disks.is_empty(),
             "these nodes may hold later blocks, and cannot be read. Correct that, or move their data away to give it up:\n  {}",
-            self.unreadable.join("\n  ")
+            self.unreadable_disks.join("\n  ")
         );
         Ok(())
     }
@@ -412,6 +412,6 @@ impl Survey {
 
 /// Returns whether a registry's store has reached a timeline. A store that predates the restore
 /// which started the timeline cannot learn who its validators are.
-pub(super) fn knows_timeline(stored: &Stored, timeline: Epoch) -> bool {
+pub(super) fn knows_timeline(stored: &StoreContents, timeline: Epoch) -> bool {
     stored.epoch.in_force >= timeline || stored.records.contains_key(&timeline)
 }

@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// Where a restore puts the chain.
-pub(super) enum Target {
+pub(super) enum RestoreTarget {
     /// `restore`: a home or Docker's volumes, with whatever survives there. The saved settings are
     /// restored, and the command starts the chain.
     Site,
@@ -39,10 +39,10 @@ pub(super) enum Target {
     /// settings must protect the chain as the saved ones did.
     Claims(MountedClaims),
     /// `restore --unpack`: a new directory, which gets files and no validators.
-    Files(PathBuf),
+    UnpackDirectory(PathBuf),
 }
 
-impl Target {
+impl RestoreTarget {
     /// Returns the parameters with which the site is, or would be, started under these settings.
     pub(super) fn startup(
         &self,
@@ -57,7 +57,7 @@ impl Target {
     }
 
     /// Returns whether the command starts the chain, and stays to deliver its history.
-    pub(super) fn is_started(&self) -> bool {
+    pub(super) fn starts_chain(&self) -> bool {
         matches!(self, Self::Site | Self::EmptyHome(_))
     }
 
@@ -67,7 +67,7 @@ impl Target {
     }
 
     /// Returns the number of validators after a restart; `None` keeps the chain's previous number.
-    pub(super) fn nodes(&self, args: &RestoreArgs) -> Option<usize> {
+    pub(super) fn validator_count(&self, args: &RestoreArgs) -> Option<usize> {
         match self {
             Self::Claims(_) => Some(1),
             _ => args.nodes.map(usize::from),
@@ -84,8 +84,8 @@ impl Target {
         sources: &Sources,
     ) -> anyhow::Result<Site> {
         match self {
-            Self::Claims(claims) => claims.open(staging)?,
-            Self::Files(directory) => ensure!(
+            Self::Claims(claims) => claims.prepare(staging)?,
+            Self::UnpackDirectory(directory) => ensure!(
                 args.dry_run || !directory.exists(),
                 Usage(format!(
                     "--unpack {}: it exists; name a new directory",
@@ -95,7 +95,7 @@ impl Target {
             _ => {}
         }
 
-        let site = Site::open(startup, sources, self.leaves_site_alone(args))?;
+        let site = Site::open(startup, sources, self.leaves_site_unchanged(args))?;
 
         // An interrupted restore may already have moved part of its staged data into the home.
         if let Some(home) = site.home()
@@ -108,13 +108,13 @@ impl Target {
     }
 
     /// Returns whether the command changes nothing in the site.
-    pub(super) fn leaves_site_alone(&self, args: &RestoreArgs) -> bool {
-        args.dry_run || matches!(self, Self::Files(_))
+    pub(super) fn leaves_site_unchanged(&self, args: &RestoreArgs) -> bool {
+        args.dry_run || matches!(self, Self::UnpackDirectory(_))
     }
 
     /// Creates the directory for temporary files. Except in a dry run, it is on the file system
     /// that receives the chain.
-    pub(super) fn work(&self, args: &RestoreArgs) -> anyhow::Result<TempDir> {
+    pub(super) fn create_work_dir(&self, args: &RestoreArgs) -> anyhow::Result<TempDir> {
         let mut builder = tempfile::Builder::new();
         builder
             .prefix(WORK)
@@ -122,7 +122,7 @@ impl Target {
 
         let parent = if args.dry_run {
             std::env::temp_dir()
-        } else if let Self::Files(directory) = self {
+        } else if let Self::UnpackDirectory(directory) = self {
             parent_of(directory)?
         } else {
             // In a site the directory has a fixed name. The site is locked, so an existing

@@ -95,7 +95,10 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
         previous,
         startup,
     } = StoppedNode::open(path, password)?;
-    let (head, lost) = (chain.head(), startup.amnesia.votes.map(|lost| lost.sign));
+    let (head, lost) = (
+        chain.head(),
+        startup.amnesia.lost_votes.map(|lost| lost.evidence),
+    );
     // A damaged record must not hide the disk's blocks; --appointment makes up for it.
     let last_change = chain
         .epochs()
@@ -110,9 +113,9 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
         holdings: Holdings::of(&chain)?,
         origin: chain.origin(),
         is_running: false,
-        has_votes: previous.unfit.is_none()
+        has_votes: previous.volume_unfitness.is_none()
             && lost <= Some(LossEvidence::ShortLog)
-            && startup.amnesia.seal < Some(head.validators.epoch())
+            && startup.amnesia.lost_seal < Some(head.validators.epoch())
             && has_readable_records(&directory),
         offline_keys: chain.spec().authorities.offline_keys.clone(),
         appointment: last_change.and_then(|change| change.signed.appointment),
@@ -120,7 +123,7 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
             reached: startup.highest_block_ever_held,
             own: startup.log_end.highest_own_vote,
             is_short: lost.is_some(),
-            has_conflict: matches!(previous.unfit, Some(Unfitness::Conflict { .. })),
+            has_conflict: matches!(previous.volume_unfitness, Some(Unfitness::Conflict { .. })),
             seen: highest_votes(&previous.evidence.log_records)
                 .into_values()
                 .chain(certified)

@@ -121,7 +121,11 @@ impl ProgressDisplay {
 
     fn show(&mut self, progress: DumpProgress) {
         let (phase, done, total) = match progress {
-            DumpProgress::Replaying(replay) => ("replaying blocks", replay.done, replay.total),
+            DumpProgress::Replaying(replay) => (
+                "replaying blocks",
+                replay.replayed_blocks,
+                replay.total_blocks,
+            ),
             DumpProgress::Writing { done, total } => ("writing accounts and slots", done, total),
         };
         if phase != self.phase {

@@ -7,7 +7,7 @@ pub(crate) mod limits;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
-use axolotl_chain::{Activated, Chain, GenesisState};
+use axolotl_chain::{Chain, GenesisState, RecordActivation};
 use axolotl_client::{
     options::OutputArgs,
     output::{self, Usage},
@@ -225,7 +225,7 @@ impl Restart {
             "epoch {number}: it must be above {last}, by at most {MAX_EPOCH_STEP}"
         );
         check_members(&record)?;
-        if let Some(old) = find_reused_validator(&record.members, &chain.sets()) {
+        if let Some(old) = find_reused_validator(&record.members, &chain.validator_sets()) {
             bail!(RestartFault::OldValidator(old.node_id.clone()));
         }
         if let Some(ownership) = head.validators.ownership() {
@@ -293,7 +293,7 @@ pub(crate) fn activate(
     let (dir, chain) = open(path, password)?;
     let activated = chain.recovery().activate(signed, None);
     close(&dir, &chain)?;
-    Ok(matches!(activated?, Activated::Now { .. }))
+    Ok(matches!(activated?, RecordActivation::TookEffect { .. }))
 }
 
 async fn sign(args: &SignArgs) -> anyhow::Result<()> {

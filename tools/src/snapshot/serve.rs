@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context, bail, ensure};
 use axolotl_chain::{
     older_blocks_in,
-    stored::{KeptBlocks, StoredHistory},
+    stored::{StoppedNodeBlocks, StoredHistory},
 };
 use axolotl_client::{options::OutputArgs, output, registry::RegistryClient};
 use axolotl_common::{BlockRanges, Height, NodeId, registry_api::HistoryWork, tokens::Token};
@@ -108,7 +108,7 @@ async fn open(
             "it holds another chain than the registry runs"
         );
         return Ok(Box::new(
-            spawn_blocking(move || KeptBlocks::open(&path, origin)).await??,
+            spawn_blocking(move || StoppedNodeBlocks::open(&path, origin)).await??,
         ));
     }
     let counted = File::open(&path).ok().and_then(older_blocks_in);

@@ -213,7 +213,7 @@ fn promises_to_an_unanchored_authority_lapse_once_new_owners_decide_a_block() {
     );
     assert_eq!(
         borsh::to_vec(&before).unwrap(),
-        borsh::to_vec(&(before.met, 0_u64, before.promised)).unwrap()
+        borsh::to_vec(&(before.accepted_start, 0_u64, before.promised_ballot)).unwrap()
     );
 }
 

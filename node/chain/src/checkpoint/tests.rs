@@ -5,7 +5,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 
 fn work_one_slice() {
     let slice = CpuBudget::new(WORK_SLICE);
-    while !slice.left().is_zero() {
+    while !slice.remaining().is_zero() {
         std::hint::spin_loop();
     }
 }
@@ -27,7 +27,7 @@ fn a_checkpoint_pauses_after_each_slice_of_work() {
 fn a_checkpoint_no_longer_pauses_once_pacing_is_stopped() {
     let (leisure, hurry) = mpsc::sync_channel(0);
     let mut checkpointer = Checkpointer::new(0);
-    checkpointer.leisure = Some(leisure);
+    checkpointer.pacing_sender = Some(leisure);
     let (done, is_done) = mpsc::sync_channel(1);
     thread::spawn(move || {
         let mut pace = pacer(hurry, Duration::MAX);
@@ -37,7 +37,7 @@ fn a_checkpoint_no_longer_pauses_once_pacing_is_stopped() {
         }
         done.send(()).unwrap();
     });
-    checkpointer.hurry();
+    checkpointer.stop_pacing();
     assert_eq!(is_done.recv_timeout(DEADLINE), Ok(()));
 }
 
@@ -46,7 +46,7 @@ fn joining_nodes_can_trigger_only_one_checkpoint_per_interval() {
     let (mut checkpointer, start) = (Checkpointer::new(0), Instant::now());
     for (seconds, head, expected) in [(0, 5, 5), (29, 9, 5), (30, 12, 12), (59, 20, 12)] {
         let now = start + Duration::from_secs(seconds);
-        let wanted = checkpointer.for_joiner(Height(head), now, Duration::from_secs(30));
+        let wanted = checkpointer.height_for_joiner(Height(head), now, Duration::from_secs(30));
         assert_eq!(wanted, Height(expected), "after {seconds} s");
     }
 }

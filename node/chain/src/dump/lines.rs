@@ -55,7 +55,7 @@ pub(super) fn write(
 
     let found = state_root.finish();
     if found != expected {
-        return Err(DumpError::Root { found, expected });
+        return Err(DumpError::RootMismatch { found, expected });
     }
     writer.out.flush()?;
     Ok(writer.contents)

@@ -15,15 +15,15 @@ use axolotl_storage::{
 };
 
 use super::{DumpError, DumpProgress};
-use crate::{Inner, Replay, StorageError, open::STATE_FILE};
+use crate::{ReplayProgress, SharedChainState, StorageError, open::STATE_FILE};
 
 /// Bytes of state changes that are collected before they are written to the scratch store. The
 /// value for tests makes them write every few blocks.
 const BATCH_BYTES: usize = if cfg!(test) { 2 << 10 } else { 16 << 20 };
 
 /// Returns the addresses and slots that the genesis and the blocks up to `head_height` created.
-pub(super) fn preimages(
-    chain: &Inner,
+pub(super) fn collect_preimages(
+    chain: &SharedChainState,
     head_height: u64,
     genesis_path: &Path,
     scratch_dir: &Path,
@@ -69,13 +69,16 @@ pub(super) fn preimages(
             store_view = store.base()?.1;
             pending = Pending::default();
         }
-        report(DumpProgress::Replaying(Replay { done, total }));
+        report(DumpProgress::Replaying(ReplayProgress {
+            replayed_blocks: done,
+            total_blocks: total,
+        }));
     }
     Ok(preimages)
 }
 
-fn read_block(chain: &Inner, height: Height) -> Result<Block, DumpError> {
-    match chain.stored(height) {
+fn read_block(chain: &SharedChainState, height: Height) -> Result<Block, DumpError> {
+    match chain.read_block(height) {
         Ok(Some(stored)) => Ok(stored.block),
         Ok(None) | Err(StorageError::Damaged { .. }) => Err(DumpError::MissingBlock(height)),
         Err(error) => Err(error.into()),

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 use super::{DumpError, DumpProgress, lines, replay};
 use crate::{
-    Chain, MIN_BLOCKS, StorageOptions, dump_state, prune_blocks,
+    Chain, MIN_RETAINED_BLOCKS, StorageOptions, dump_state, prune_blocks,
     tests::support::{recovery::*, *},
 };
 
@@ -236,11 +236,11 @@ fn a_recovered_and_restarted_chain_is_dumped_if_its_snapshot_had_blocks() {
 #[test]
 fn dumping_a_pruned_chain_fails_and_names_its_oldest_block() {
     let (_dir, chain) = new_chain();
-    for _ in 0..MIN_BLOCKS + 300 {
+    for _ in 0..MIN_RETAINED_BLOCKS + 300 {
         append(&chain, Vec::new(), Vec::new());
     }
     chain.close().unwrap();
-    prune_blocks(&chain, MIN_BLOCKS, Height(u64::MAX)).unwrap();
+    prune_blocks(&chain, MIN_RETAINED_BLOCKS, Height(u64::MAX)).unwrap();
     let error = dumped(&chain).unwrap_err();
     assert!(
         matches!(error, DumpError::Pruned { oldest } if oldest == chain.oldest_block()),
@@ -265,9 +265,10 @@ fn a_missing_preimage_fails_the_dump() {
     let scratch = tempfile::tempdir().unwrap();
     let path = scratch.path().join("genesis.json");
     fs::write(&path, chain.spec().genesis.value().to_string()).unwrap();
-    let of_genesis = replay::preimages(&chain.inner, 0, &path, scratch.path(), &mut |_| {});
+    let of_genesis =
+        replay::collect_preimages(&chain.shared, 0, &path, scratch.path(), &mut |_| {});
     let sorted = of_genesis.unwrap().sorted().unwrap();
-    let (state, head) = (chain.inner.state_at(1), chain.head());
+    let (state, head) = (chain.shared.state_at(1), chain.head());
     let error = lines::write(
         &state,
         &head.header,
@@ -276,5 +277,5 @@ fn a_missing_preimage_fails_the_dump() {
         &mut |_| {},
     )
     .unwrap_err();
-    assert!(matches!(error, DumpError::Root { .. }), "{error:?}");
+    assert!(matches!(error, DumpError::RootMismatch { .. }), "{error:?}");
 }

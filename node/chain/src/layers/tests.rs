@@ -90,12 +90,13 @@ impl States {
             generation: 0,
         };
         self.layers.store().commit(&frozen, &checkpoint).unwrap();
-        self.layers.thaw(self.layers.store().base().unwrap().1);
+        self.layers
+            .finish_checkpoint(self.layers.store().base().unwrap().1);
     }
 
     /// Compares the state at every height that must be there.
     fn check(&self, kept: u64) {
-        let oldest = self.layers.oldest();
+        let oldest = self.layers.oldest_height();
         assert!(oldest <= self.tip().saturating_sub(kept), "{oldest}");
         for (height, (expected, root)) in (0..).zip(&self.expected) {
             let state = self.at(height);
@@ -179,6 +180,6 @@ fn time_based_state_history_keeps_its_duration_and_a_minimum_number_of_blocks() 
             states.add(&[]);
         }
         states.checkpoint();
-        assert_eq!(states.layers.oldest(), oldest, "{seconds} s");
+        assert_eq!(states.layers.oldest_height(), oldest, "{seconds} s");
     }
 }

@@ -15,7 +15,7 @@ fn writing_a_checkpoint_records_its_duration() {
     };
     let chain = open(dir.path(), options);
     grow(&chain, 5);
-    chain.inner.checkpointer.lock().join().unwrap();
+    chain.shared.checkpointer.lock().join().unwrap();
     let mut registry = Registry::default();
     chain.metrics().declare(&mut Catalog::new(&mut registry));
     let mut text = String::new();

@@ -13,7 +13,7 @@ fn trie_key(index: usize) -> Nibbles {
 }
 
 /// Builds the trie of `items`, and returns the path from its root to each item at `indexes`.
-pub(super) fn paths<T, V: AsRef<[u8]>, const N: usize>(
+pub(super) fn build_paths<T, V: AsRef<[u8]>, const N: usize>(
     items: &[T],
     encode: impl Fn(&T) -> V,
     indexes: [usize; N],
@@ -41,7 +41,7 @@ pub(super) fn paths<T, V: AsRef<[u8]>, const N: usize>(
 }
 
 /// Returns the item at `index` in the trie with this root, or `None` if `path` does not prove it.
-pub(super) fn proven(root: B256, index: usize, path: &[Bytes]) -> Option<&[u8]> {
+pub(super) fn verify_path(root: B256, index: usize, path: &[Bytes]) -> Option<&[u8]> {
     // The last node must be the leaf, an RLP list of key and value. Transactions and receipts have
     // more than 32 bytes, so a leaf is never embedded in its parent.
     let mut leaf = Header::decode_bytes(&mut &path.last()?[..], true).ok()?;

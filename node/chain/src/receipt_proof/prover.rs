@@ -7,7 +7,7 @@ use axolotl_common::{Height, genesis::GenesisExcerpt};
 use axolotl_ledger::{BlockError, block::has_record, peek_header};
 use serde::{Deserialize, Serialize};
 
-use super::{ClaimedGenesis, Inclusion, LightBlock, ReceiptProof, VERSION, paths::paths};
+use super::{ClaimedGenesis, Inclusion, LightBlock, ReceiptProof, VERSION, paths::build_paths};
 use crate::{Chain, RawBlock, StorageError, StoredBlock};
 
 /// Limit on the blocks and headers in a page: under 2 MB of JSON with four validators.
@@ -200,8 +200,8 @@ fn genesis_of(chain: &Chain) -> Result<ClaimedGenesis, Unprovable> {
 
 /// Returns the trie paths to the transaction at `index`, its receipt and the previous receipt.
 fn prove_inclusion(stored: &StoredBlock, index: usize) -> Inclusion {
-    let [transaction] = paths(&stored.block.transactions, |tx| tx.raw().clone(), [index]);
-    let [previous, receipt] = paths(
+    let [transaction] = build_paths(&stored.block.transactions, |tx| tx.raw().clone(), [index]);
+    let [previous, receipt] = build_paths(
         &stored.receipts,
         |receipt| receipt.envelope().encoded_2718(),
         [index.saturating_sub(1), index],

@@ -1,4 +1,4 @@
-//! Verifies a proof against a genesis hash or a trusted block. [`Follower`] checks its epochs.
+//! Verifies a proof against a genesis hash or a trusted block. [`EpochFollower`] checks its epochs.
 //!
 //! An ordinary header does not commit to the genesis, so the validators of an invented genesis can
 //! sign a genuine trusted block. A trusted block therefore vouches only for its ancestors. It also
@@ -18,9 +18,9 @@ use axolotl_ledger::{
 
 use super::{
     Assumption, ClaimedGenesis, Finality, Inclusion, LightBlock, ProofError, ProvenChange,
-    ReceiptProof, VerifiedReceipt, paths::proven,
+    ReceiptProof, VerifiedReceipt, paths::verify_path,
 };
-use crate::{TrustedBlock, epochs::set_of, follow::Follower};
+use crate::{TrustedBlock, epochs::validator_set_of, follow::EpochFollower};
 
 /// Verifies a proof against a genesis hash, a trusted block, or both.
 ///
@@ -66,7 +66,7 @@ pub fn verify(
         has_ancestor_with_record = walk
             .blocks
             .range(ancestors)
-            .any(|(_, block)| block.carries.is_some());
+            .any(|(_, block)| block.record_epoch.is_some());
         is_genesis_authentic |= has_ancestor_with_record;
 
         // Without a link by parent hashes, the receipt rests on signatures. Those count only if
@@ -82,7 +82,7 @@ pub fn verify(
             // If the trusted block names the validators who certified the receipt, the keys of
             // former validators matter only once one of these validators has left.
             let epoch = finality.epoch;
-            let names_signers = followed_block.carries == Some(epoch) && !finality.adopted;
+            let names_signers = followed_block.record_epoch == Some(epoch) && !finality.adopted;
             if names_signers && !walk.has_validator_left_after(epoch) {
                 key_assumption = Assumption::ValidatorsRemain { epoch };
             }
@@ -155,11 +155,11 @@ fn verify_inclusion(
     inclusion: &Inclusion,
 ) -> Option<IncludedReceipt> {
     let index = inclusion.index as usize;
-    let encoded_tx = proven(header.transactions_root, index, &inclusion.transaction)?;
+    let encoded_tx = verify_path(header.transactions_root, index, &inclusion.transaction)?;
     let tx = Transaction::decode(encoded_tx, spec.chain.id).ok()?;
 
     let receipt_at = |index: usize, path: &[Bytes]| {
-        let encoded_receipt = proven(header.receipts_root, index, path)?;
+        let encoded_receipt = verify_path(header.receipts_root, index, path)?;
         ReceiptEnvelope::decode_2718_exact(encoded_receipt).ok()
     };
     let receipt = receipt_at(index, &inclusion.receipt)?;
@@ -179,7 +179,7 @@ fn verify_inclusion(
 
 /// Follows the blocks of a proof, and remembers them and the changes of epoch that they show.
 struct ProofWalk {
-    follower: Follower,
+    follower: EpochFollower,
     /// The genesis block, and the blocks that were followed.
     blocks: BTreeMap<Height, FollowedProofBlock>,
     changes: Vec<ProvenChange>,
@@ -189,7 +189,7 @@ struct ProofWalk {
 struct FollowedProofBlock {
     hash: B256,
     /// The epoch whose record the block's header commits to.
-    carries: Option<Epoch>,
+    record_epoch: Option<Epoch>,
 }
 
 impl ProofWalk {
@@ -200,12 +200,12 @@ impl ProofWalk {
         let looks_ordinary = is_built_by_validator(&spec.genesis_block.header);
         let genesis = FollowedProofBlock {
             hash: spec.genesis_hash_block(),
-            carries: (!looks_ordinary).then_some(Epoch(0)),
+            record_epoch: (!looks_ordinary).then_some(Epoch(0)),
         };
 
         Self {
             blocks: BTreeMap::from([(spec.origin().height(), genesis)]),
-            follower: Follower::new(spec),
+            follower: EpochFollower::new(spec),
             changes: Vec::new(),
         }
     }
@@ -247,7 +247,7 @@ impl ProofWalk {
                 continue;
             }
 
-            let new_validators = set_of(spec, record);
+            let new_validators = validator_set_of(spec, record);
             let last_height_before_epoch = if record.kind.is_planned() {
                 height
             } else {
@@ -265,7 +265,7 @@ impl ProofWalk {
 
         let followed_block = FollowedProofBlock {
             hash: block.hash(),
-            carries: carried_record.map(|signed| signed.record.number),
+            record_epoch: carried_record.map(|signed| signed.record.number),
         };
         self.blocks.insert(height, followed_block);
         Ok((block.header, raw.proof))
@@ -285,7 +285,7 @@ impl ProofWalk {
             }
         };
 
-        let validators = self.follower.tip().sets.get(&epoch)?;
+        let validators = self.follower.tip().validator_sets.get(&epoch)?;
         let has_signed = |member: &&Member| signer_keys.contains(&&member.public_key);
         let signers = validators.members().iter().filter(has_signed);
         let changes = self.changes.iter().filter(|change| change.epoch <= epoch);

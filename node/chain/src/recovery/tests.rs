@@ -51,9 +51,9 @@ fn misplaced<T: std::fmt::Debug>(outcome: Result<T, RecordError>) -> RecordRejec
     }
 }
 
-fn activated(outcome: Result<Activated, RecordError>) -> Option<Arc<StoredBlock>> {
+fn activated(outcome: Result<RecordActivation, RecordError>) -> Option<Arc<StoredBlock>> {
     match outcome {
-        Ok(Activated::Now { adopted }) => adopted,
+        Ok(RecordActivation::TookEffect { adopted }) => adopted,
         other => panic!("not activated: {other:?}"),
     }
 }
@@ -68,9 +68,9 @@ fn standing(chain: &Chain) -> impl PartialEq + std::fmt::Debug + use<> {
         head.previous_validators
             .as_ref()
             .map(|set| set.record_hash()),
-        head.due.as_ref().map(|due| due.record.clone()),
+        head.due_record.as_ref().map(|due| due.record.clone()),
         (head.last_builder, head.certificate.is_some()),
-        (*chain.sets()).clone(),
+        (*chain.validator_sets()).clone(),
         chain.recovery().newest_record(),
         dump(&*chain.state(head.height()).unwrap()),
     )
@@ -98,17 +98,17 @@ fn a_recovery_record_that_adopts_no_block_takes_effect_at_the_head() {
     assert!(activated(chain.recovery().activate(&record, None)).is_none());
     assert!(heads.has_changed().unwrap(), "seen at the same height");
     let head = chain.head();
-    assert_eq!(head.place(), (3, Epoch(5)));
+    assert_eq!(head.height_and_epoch(), (3, Epoch(5)));
     let before = head.previous_validators.as_ref().unwrap();
     assert_eq!((before.epoch(), before.len()), (Epoch(0), 4));
     assert_eq!(chain.recovery().newest_record().as_deref(), Some(&record));
     assert_eq!(
-        chain.sets().keys().copied().collect::<Vec<_>>(),
+        chain.validator_sets().keys().copied().collect::<Vec<_>>(),
         [Epoch(0), Epoch(5)]
     );
     assert!(matches!(
         chain.recovery().activate(&record, None),
-        Ok(Activated::Before)
+        Ok(RecordActivation::AlreadyInForce)
     ));
 
     let chain = reopened(dir.path(), chain);
@@ -119,12 +119,12 @@ fn a_recovery_record_that_adopts_no_block_takes_effect_at_the_head() {
     chain.append(first, certificate).unwrap();
     chain.publish().unwrap();
     let head = chain.head();
-    assert!(head.due.is_none() && head.previous_validators.is_none());
+    assert!(head.due_record.is_none() && head.previous_validators.is_none());
     assert_eq!(head.validators.epoch(), Epoch(5));
     grow_by(&chain, 6, &[1, 2, 5]);
     assert!(matches!(
         chain.recovery().activate(&record, None),
-        Ok(Activated::Before)
+        Ok(RecordActivation::AlreadyInForce)
     ));
     let chain = reopened(dir.path(), chain);
     let raw = chain.raw_blocks(Height(1), 10, 1 << 20).unwrap();
@@ -153,14 +153,14 @@ fn a_staged_draft_is_durable_and_leaves_the_chain_unchanged() {
     let (block, lock) = locked(&chain, Vec::new(), None);
     let draft = two_survive(&chain, 5, Some(lock));
     assert!(chain.recovery().staged().is_none());
-    let before = (standing(&chain), chain.inner.blocks.end());
+    let before = (standing(&chain), chain.shared.block_log.end());
     chain
         .recovery()
         .stage(ballot(3), &draft, Some(&block))
         .unwrap();
-    assert_eq!((standing(&chain), chain.inner.blocks.end()), before);
+    assert_eq!((standing(&chain), chain.shared.block_log.end()), before);
     assert!(chain.block(Height(4)).unwrap().is_none());
-    let expected = Staged {
+    let expected = StoredDraft {
         ballot: ballot(3),
         draft: draft.clone(),
         block: Some(block.clone()),
@@ -213,7 +213,10 @@ fn an_adopted_block_becomes_final_with_the_recovery_record_as_its_proof() {
         .unwrap();
         assert_eq!(adopted.block.transactions, block_txs(4));
         let head = chain.head();
-        assert_eq!((head.place(), &head.certificate), ((4, Epoch(5)), &None));
+        assert_eq!(
+            (head.height_and_epoch(), &head.certificate),
+            ((4, Epoch(5)), &None)
+        );
         assert_eq!(head.hash, adopted.hash);
         assert!(chain.recovery().staged().is_none());
         let stored = chain.block(Height(4)).unwrap().unwrap();
@@ -249,15 +252,15 @@ fn the_chain_continues_after_a_crash_at_any_step_of_activating_a_record() {
     let decoded = Block::decode(&block, CHAIN_ID.into(), &|_| None).unwrap();
     let executed = chain.execute(decoded, &Unlimited).unwrap();
     let proof = BlockProof::Record(Box::new(record.clone()));
-    chain.inner.log(&executed, &proof).unwrap();
+    chain.shared.log_executed_block(&executed, &proof).unwrap();
     let written = copied(dir.path());
-    chain.inner.blocks.sync().unwrap();
+    chain.shared.block_log.sync().unwrap();
     let logged = copied(dir.path());
     lock_records(&chain, &record);
     let stored = copied(dir.path());
     drop(chain);
     let done = open_four(staged.path(), options());
-    assert_eq!(done.head().place(), (3, Epoch(0)), "only staged");
+    assert_eq!(done.head().height_and_epoch(), (3, Epoch(0)), "only staged");
     activated(done.recovery().activate(&record, None));
     let uncleared = copied(staged.path());
     fs::copy(dir.path().join("staged"), uncleared.path().join("staged")).unwrap();
@@ -277,7 +280,7 @@ fn the_chain_continues_after_a_crash_at_any_step_of_activating_a_record() {
         assert!(
             matches!(
                 chain.recovery().activate(&record, None),
-                Ok(Activated::Before)
+                Ok(RecordActivation::AlreadyInForce)
             ),
             "{what}"
         );
@@ -290,7 +293,11 @@ fn the_chain_continues_after_a_crash_at_any_step_of_activating_a_record() {
     for cut in [1, block.len() / 2, block.len()] {
         fs::write(&segment, &whole[..whole.len() - cut]).unwrap();
         let chain = open_four(written.path(), options());
-        assert_eq!(chain.head().place(), (3, Epoch(0)), "cut by {cut}");
+        assert_eq!(
+            chain.head().height_and_epoch(),
+            (3, Epoch(0)),
+            "cut by {cut}"
+        );
         assert!(
             chain.recovery().staged().is_some(),
             "cut by {cut}: it is still staged"
@@ -300,7 +307,7 @@ fn the_chain_continues_after_a_crash_at_any_step_of_activating_a_record() {
 
 fn lock_records(chain: &Chain, record: &axolotl_common::SignedRecord) {
     let record = Arc::new(record.clone());
-    chain.inner.records.lock().put(&record).unwrap();
+    chain.shared.record_store.lock().put(&record).unwrap();
 }
 
 #[test]
@@ -311,7 +318,7 @@ fn a_record_that_was_stored_but_not_activated_takes_effect_at_the_next_start() {
     assert_eq!(chain.head().validators.epoch(), Epoch(0), "not visible yet");
     drop(chain);
     let chain = open_four(dir.path(), options());
-    assert_eq!(chain.head().place(), (3, Epoch(5)));
+    assert_eq!(chain.head().height_and_epoch(), (3, Epoch(5)));
     reopened(dir.path(), chain);
 }
 
@@ -441,12 +448,12 @@ fn a_recovery_must_succeed_the_planned_epoch_that_its_adopted_block_begins() {
     let record = sign(&chain, good, &[2, 3, 6]);
     activated(chain.recovery().activate(&record, None));
     let head = chain.head();
-    assert_eq!(head.place(), (4, Epoch(5)));
+    assert_eq!(head.height_and_epoch(), (4, Epoch(5)));
     assert_eq!(
         head.previous_validators.as_ref().unwrap().record_hash(),
         planned
     );
-    let epochs: Vec<_> = chain.sets().keys().map(|epoch| epoch.0).collect();
+    let epochs: Vec<_> = chain.validator_sets().keys().map(|epoch| epoch.0).collect();
     assert_eq!(epochs, [0, 2, 5]);
     let chain = reopened(dir.path(), chain);
     grow_by(&chain, 6, &[2, 3, 6]);
@@ -471,7 +478,7 @@ fn a_node_that_already_committed_the_adopted_block_keeps_its_certificate() {
         chain.append(executed, certificate).unwrap();
         assert!(activated(chain.recovery().activate(&record, None)).is_none());
         assert!(chain.head().certificate.is_some(), "its proof stays");
-        assert_eq!(chain.head().place(), (4, Epoch(5)));
+        assert_eq!(chain.head().height_and_epoch(), (4, Epoch(5)));
         let before = chain.head().previous_validators.clone().unwrap();
         assert_eq!(before.record_hash(), succeeds);
         reopened(dir.path(), chain);
@@ -547,7 +554,14 @@ fn a_forced_record_needs_approvals_from_a_threshold_of_offline_keys() {
         keys: [91, 92, 93].map(|seed| key(seed).public()).into(),
         threshold: 2,
     });
-    let chain = Chain::open(dir.path(), spec, diff, options(), &mut |_: Replay| {}).unwrap();
+    let chain = Chain::open(
+        dir.path(),
+        spec,
+        diff,
+        options(),
+        &mut |_: ReplayProgress| {},
+    )
+    .unwrap();
     grow_by(&chain, 3, &[1, 2, 3]);
     let epoch = chain.head().validators.epoch();
     let succeeds = chain.head().validators.record_hash();

@@ -13,27 +13,27 @@ use axolotl_ledger::{
     snapshot::{Download, Part, PartRequest, Progress},
 };
 
-use super::{TakeOlder, TakeState, Walk};
+use super::{EpochBlockSink, OlderBlockSink, StatePartSink};
 use crate::{
-    CopyFault, RawBlock, Replacement, StorageError,
-    ancestry::{Ancestry, Certificates, LowestBlock},
-    follow::Follower,
-    inner::receipts_of,
+    RawBlock, StateSyncFault, StorageError, UnverifiedBlock,
+    ancestry::{AncestryVerifier, CertificateVerification, LowestBlock},
+    follow::EpochFollower,
+    shared::decode_verified_receipts,
 };
 
 /// What the blocks of a snapshot prove about its epochs.
-pub(super) struct Proven {
+pub(super) struct ProvenEpochs {
     /// The records of all epochs after the genesis, in ascending order.
     pub(super) records: Vec<SignedRecord>,
     /// A follower whose tip is the snapshot's target block.
-    pub(super) follower: Follower,
+    pub(super) follower: EpochFollower,
 }
 
-impl Proven {
+impl ProvenEpochs {
     pub(super) fn new(spec: &Arc<ChainSpec>) -> Self {
         Self {
             records: Vec::new(),
-            follower: Follower::new(spec.clone()),
+            follower: EpochFollower::new(spec.clone()),
         }
     }
 }
@@ -41,30 +41,30 @@ impl Proven {
 /// Verifies the blocks that begin epochs.
 pub(super) struct EpochCheck<'a> {
     spec: Arc<ChainSpec>,
-    follower: Follower,
+    follower: EpochFollower,
     /// Verifies the older blocks. `None` if that is left to the receiver of the file.
-    ancestry: Option<Ancestry>,
+    ancestry: Option<AncestryVerifier>,
     /// The epoch records that came with the blocks, by hash. Some may not have taken effect.
-    seen: BTreeMap<Hash, SignedRecord>,
-    proven: &'a mut Proven,
+    collected_records: BTreeMap<Hash, SignedRecord>,
+    proven: &'a mut ProvenEpochs,
 }
 
 impl<'a> EpochCheck<'a> {
     /// Starts at the genesis. Fills `proven` once the target block is verified.
-    pub(super) fn new(spec: Arc<ChainSpec>, proven: &'a mut Proven) -> Self {
-        let follower = Follower::new(spec.clone());
-        let ancestry = Ancestry::new(spec.clone(), &follower, Certificates::Verified);
+    pub(super) fn new(spec: Arc<ChainSpec>, proven: &'a mut ProvenEpochs) -> Self {
+        let follower = EpochFollower::new(spec.clone());
+        let ancestry = AncestryVerifier::new(spec.clone(), &follower, CertificateVerification::All);
         Self {
             ancestry: Some(ancestry),
             spec,
             follower,
-            seen: BTreeMap::new(),
+            collected_records: BTreeMap::new(),
             proven,
         }
     }
 
     /// Makes the check accept the older blocks without verifying them.
-    pub(super) fn skipping_older(self) -> Self {
+    pub(super) fn skipping_older_blocks(self) -> Self {
         Self {
             ancestry: None,
             ..self
@@ -86,7 +86,7 @@ impl<'a> EpochCheck<'a> {
             .chain(planned_record)
         {
             let hash = signed.record.hash(&self.spec.chain);
-            self.seen.entry(hash).or_insert(signed);
+            self.collected_records.entry(hash).or_insert(signed);
         }
     }
 
@@ -94,7 +94,7 @@ impl<'a> EpochCheck<'a> {
     /// following each record's predecessor, starting from the epoch in force.
     fn order_records(&mut self) {
         let mut record_hash = self.follower.tip().head.validators.record_hash();
-        while let Some(signed) = self.seen.remove(&record_hash) {
+        while let Some(signed) = self.collected_records.remove(&record_hash) {
             record_hash = signed.record.succeeds;
             self.proven.records.push(signed);
         }
@@ -102,18 +102,18 @@ impl<'a> EpochCheck<'a> {
     }
 }
 
-impl Walk for EpochCheck<'_> {
+impl EpochBlockSink for EpochCheck<'_> {
     type State = StateCheck;
 
     fn height(&self) -> Height {
         self.follower.tip().head.height()
     }
 
-    fn follow(&mut self, block: &RawBlock) -> Result<(), CopyFault> {
+    fn follow(&mut self, block: &RawBlock) -> Result<(), StateSyncFault> {
         self.follower.follow(block)?;
         self.collect_records(block);
         if let Some(ancestry) = &mut self.ancestry {
-            ancestry.note(&self.follower);
+            ancestry.add_epoch(&self.follower);
         }
         Ok(())
     }
@@ -122,14 +122,14 @@ impl Walk for EpochCheck<'_> {
         mut self,
         target: &RawBlock,
         receipts: Option<&Bytes>,
-    ) -> Result<StateCheck, CopyFault> {
+    ) -> Result<StateCheck, StateSyncFault> {
         let (block, verified) = self.follower.end_at(target)?;
         self.collect_records(&verified);
         self.order_records();
         self.proven.follower = self.follower;
 
         // The receipts are only verified, not kept.
-        receipts_of(&block, receipts)?;
+        decode_verified_receipts(&block, receipts)?;
 
         Ok(StateCheck {
             oldest: LowestBlock {
@@ -138,7 +138,7 @@ impl Walk for EpochCheck<'_> {
             },
             download: Download::new(block.header.state_root),
             ancestry: self.ancestry,
-            codes: BTreeSet::new(),
+            received_code_hashes: BTreeSet::new(),
         })
     }
 }
@@ -148,23 +148,23 @@ pub(super) struct StateCheck {
     download: Download,
     /// Hashes of the contract code that was received. A joining node requests each code only once,
     /// and this check must make the same requests. The verified state bounds the size of the set.
-    codes: BTreeSet<B256>,
-    ancestry: Option<Ancestry>,
+    received_code_hashes: BTreeSet<B256>,
+    ancestry: Option<AncestryVerifier>,
     /// The target block, below which the older blocks continue.
     oldest: LowestBlock,
 }
 
-impl TakeState for StateCheck {
-    type Older = OlderCheck;
+impl StatePartSink for StateCheck {
+    type Older = OlderBlocksCheck;
 
     fn next_request(&mut self) -> Option<PartRequest> {
         self.download.next_request()
     }
 
-    fn take(&mut self, request: &PartRequest, part: Part) -> Result<(), CopyFault> {
-        let has_code = |hash: &B256| self.codes.contains(hash);
+    fn take(&mut self, request: &PartRequest, part: Part) -> Result<(), StateSyncFault> {
+        let has_code = |hash: &B256| self.received_code_hashes.contains(hash);
         let diff = self.download.take(request, part, &has_code)?;
-        self.codes.extend(diff.code.into_keys());
+        self.received_code_hashes.extend(diff.code.into_keys());
         Ok(())
     }
 
@@ -172,8 +172,8 @@ impl TakeState for StateCheck {
         self.download.progress()
     }
 
-    fn finish(self) -> Result<OlderCheck, CopyFault> {
-        Ok(OlderCheck {
+    fn finish(self) -> Result<OlderBlocksCheck, StateSyncFault> {
+        Ok(OlderBlocksCheck {
             ancestry: self.ancestry,
             oldest: self.oldest,
         })
@@ -181,14 +181,14 @@ impl TakeState for StateCheck {
 }
 
 /// Verifies older blocks.
-pub(super) struct OlderCheck {
-    ancestry: Option<Ancestry>,
+pub(super) struct OlderBlocksCheck {
+    ancestry: Option<AncestryVerifier>,
     /// The lowest block that is verified so far.
     oldest: LowestBlock,
 }
 
-impl TakeOlder for OlderCheck {
-    fn add(&mut self, blocks: &[Replacement]) -> Result<(), StorageError> {
+impl OlderBlockSink for OlderBlocksCheck {
+    fn add(&mut self, blocks: &[UnverifiedBlock]) -> Result<(), StorageError> {
         if let Some(ancestry) = &self.ancestry {
             let (_, lowest) = ancestry.verify(self.oldest, blocks, &|_| None)?;
             self.oldest = lowest;

@@ -10,8 +10,8 @@
 //! | 1 | a request of the state sync protocol, and its answer |
 //! | 2 | the receipts of the target block, if there are any |
 //! | 3 | a batch of older blocks, which ascend and end directly below the previous batch |
-//! | 4 | [`Counts`]; the file ends here |
-//! | 5 | [`Failures`], after each record of kind 2 or 3; not in version 1 |
+//! | 4 | [`SnapshotTotals`]; the file ends here |
+//! | 5 | [`FailuresByHeight`], after each record of kind 2 or 3; not in version 1 |
 //!
 //! Numbers are little-endian. Nothing is compressed, because the state's keys are hashes, which do
 //! not compress.
@@ -26,8 +26,8 @@ use axolotl_common::{BlockProof, Height, limits::MAX_BLOCK_RECORD_BYTES};
 use borsh::{BorshDeserialize, BorshSerialize};
 use crc32c::{crc32c, crc32c_append};
 
-use super::{SnapshotFileError, Source};
-use crate::{Replacement, SnapshotAnswer, SnapshotRequest};
+use super::{SnapshotFileError, SnapshotFileSource};
+use crate::{SnapshotAnswer, SnapshotRequest, UnverifiedBlock};
 
 const MAGIC: &[u8; 8] = b"AXSNAP\r\n";
 /// The version that is written. Earlier versions can still be read.
@@ -39,7 +39,7 @@ pub(super) const MAX_RECORD_BYTES: usize = 2 * MAX_BLOCK_RECORD_BYTES;
 /// The kind of a record, which is its first byte. The module's page describes each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(super) enum Kind {
+pub(super) enum SnapshotRecordKind {
     Answer = 1,
     Receipts = 2,
     Blocks = 3,
@@ -49,7 +49,7 @@ pub(super) enum Kind {
 
 /// The totals of a snapshot, which its last record holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub(super) struct Counts {
+pub(super) struct SnapshotTotals {
     pub(super) accounts: u64,
     pub(super) slots: u64,
     pub(super) epochs: u64,
@@ -58,17 +58,20 @@ pub(super) struct Counts {
 
 /// A block with its proof and encoded receipts, as a snapshot file stores it.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub(super) struct OldBlock {
+pub(super) struct SnapshotFileBlock {
     pub(super) block: Vec<u8>,
     pub(super) proof: BlockProof,
     pub(super) receipts: Option<Vec<u8>>,
 }
 
 /// Joins each block with its failures, into the form that backfill takes.
-pub(super) fn with_failures(blocks: Vec<OldBlock>, mut failures: Failures) -> Vec<Replacement> {
+pub(super) fn with_failures(
+    blocks: Vec<SnapshotFileBlock>,
+    mut failures: FailuresByHeight,
+) -> Vec<UnverifiedBlock> {
     blocks
         .into_iter()
-        .map(|old_block| Replacement {
+        .map(|old_block| UnverifiedBlock {
             failures: failures.remove(&old_block.proof.height()),
             block: old_block.block.into(),
             proof: old_block.proof,
@@ -78,7 +81,7 @@ pub(super) fn with_failures(blocks: Vec<OldBlock>, mut failures: Failures) -> Ve
 }
 
 /// Encoded [failures](axolotl_ledger::failures), by the height of their block.
-pub(super) type Failures = BTreeMap<Height, Vec<u8>>;
+pub(super) type FailuresByHeight = BTreeMap<Height, Vec<u8>>;
 
 /// Writes the header and the records of a snapshot file.
 pub(super) struct RecordWriter<W: Write> {
@@ -101,7 +104,7 @@ impl<W: Write> RecordWriter<W> {
     /// Appends a record.
     pub(super) fn write(
         &mut self,
-        kind: Kind,
+        kind: SnapshotRecordKind,
         value: &impl BorshSerialize,
     ) -> Result<(), SnapshotFileError> {
         let mut content = vec![kind as u8];
@@ -137,7 +140,7 @@ pub(super) struct RecordReader<R: Read> {
     /// Offset in the file of the next byte to read.
     position: u64,
     /// The totals in the file's last record, once that was read.
-    end: Option<Counts>,
+    totals: Option<SnapshotTotals>,
 }
 
 impl<R: Read> RecordReader<R> {
@@ -147,12 +150,12 @@ impl<R: Read> RecordReader<R> {
             file: BufReader::new(file),
             version: VERSION,
             position: 0,
-            end: None,
+            totals: None,
         };
 
         let magic: [u8; 8] = reader.read_array()?;
         if magic != *MAGIC {
-            return Err(SnapshotFileError::NoSnapshot);
+            return Err(SnapshotFileError::NotASnapshot);
         }
 
         reader.version = u32::from_le_bytes(reader.read_array()?);
@@ -222,13 +225,18 @@ impl<R: Read> RecordReader<R> {
     }
 
     /// Reads and decodes the next record, which must be of this kind.
-    fn read_value<T: BorshDeserialize>(&mut self, kind: Kind) -> Result<T, SnapshotFileError> {
+    fn read_value<T: BorshDeserialize>(
+        &mut self,
+        kind: SnapshotRecordKind,
+    ) -> Result<T, SnapshotFileError> {
         let (offset, content) = self.read_record()?;
         decode(&content, kind).ok_or(SnapshotFileError::Damaged(offset))
     }
 
     /// Reads the target block and its failures from the start of the file, without verifying them.
-    pub(super) fn read_target_block(&mut self) -> Result<(OldBlock, Failures), SnapshotFileError> {
+    pub(super) fn read_target_block(
+        &mut self,
+    ) -> Result<(SnapshotFileBlock, FailuresByHeight), SnapshotFileError> {
         let first_offset = self.position;
         let SnapshotAnswer::Head(target) = self.ask(SnapshotRequest::Head(None))? else {
             return Err(SnapshotFileError::Damaged(first_offset));
@@ -236,17 +244,18 @@ impl<R: Read> RecordReader<R> {
 
         // The receipts come after the answers with the blocks that begin epochs.
         let (offset, content) = self.read_record_after_answers()?;
-        let block = OldBlock {
+        let block = SnapshotFileBlock {
             block: target.block,
             proof: target.proof,
-            receipts: decode(&content, Kind::Receipts).ok_or(SnapshotFileError::Damaged(offset))?,
+            receipts: decode(&content, SnapshotRecordKind::Receipts)
+                .ok_or(SnapshotFileError::Damaged(offset))?,
         };
         Ok((block, self.failures()?))
     }
 
     /// Skips the state, which comes after what [`Self::read_target_block`] reads. Returns the first
     /// batch of older blocks.
-    pub(super) fn skip_state(&mut self) -> Result<Vec<OldBlock>, SnapshotFileError> {
+    pub(super) fn skip_state(&mut self) -> Result<Vec<SnapshotFileBlock>, SnapshotFileError> {
         let (offset, content) = self.read_record_after_answers()?;
         self.decode_blocks_or_end(offset, &content)
     }
@@ -255,7 +264,7 @@ impl<R: Read> RecordReader<R> {
     fn read_record_after_answers(&mut self) -> Result<(u64, Vec<u8>), SnapshotFileError> {
         loop {
             let (offset, content) = self.read_record()?;
-            if content.first() != Some(&(Kind::Answer as u8)) {
+            if content.first() != Some(&(SnapshotRecordKind::Answer as u8)) {
                 return Ok((offset, content));
             }
         }
@@ -267,14 +276,14 @@ impl<R: Read> RecordReader<R> {
         &mut self,
         offset: u64,
         content: &[u8],
-    ) -> Result<Vec<OldBlock>, SnapshotFileError> {
-        if let Some(counts) = decode(content, Kind::End) {
-            self.end = Some(counts);
+    ) -> Result<Vec<SnapshotFileBlock>, SnapshotFileError> {
+        if let Some(counts) = decode(content, SnapshotRecordKind::End) {
+            self.totals = Some(counts);
             return Ok(Vec::new());
         }
 
         // An empty batch is never written, and the caller would take it for the end of the file.
-        match decode::<Vec<OldBlock>>(content, Kind::Blocks) {
+        match decode::<Vec<SnapshotFileBlock>>(content, SnapshotRecordKind::Blocks) {
             Some(blocks) if !blocks.is_empty() => Ok(blocks),
             _ => Err(SnapshotFileError::Damaged(offset)),
         }
@@ -282,7 +291,7 @@ impl<R: Read> RecordReader<R> {
 }
 
 /// Reads the totals in a file's last record, which has a fixed size.
-pub(super) fn read_end(mut file: impl Read + Seek) -> Option<Counts> {
+pub(super) fn read_totals(mut file: impl Read + Seek) -> Option<SnapshotTotals> {
     // The record consists of length, checksum, kind and four counts.
     const END_RECORD_BYTES: i64 = 4 + 4 + 1 + 4 * 8;
 
@@ -291,13 +300,13 @@ pub(super) fn read_end(mut file: impl Read + Seek) -> Option<Counts> {
         file: BufReader::new(file),
         version: VERSION,
         position: offset,
-        end: None,
+        totals: None,
     };
-    reader.read_value(Kind::End).ok()
+    reader.read_value(SnapshotRecordKind::End).ok()
 }
 
 /// Decodes the content of a record. Returns `None` if it is of another kind, or malformed.
-fn decode<T: BorshDeserialize>(content: &[u8], kind: Kind) -> Option<T> {
+fn decode<T: BorshDeserialize>(content: &[u8], kind: SnapshotRecordKind) -> Option<T> {
     let (kind_byte, encoded) = content.split_first()?;
     if *kind_byte != kind as u8 {
         return None;
@@ -305,11 +314,11 @@ fn decode<T: BorshDeserialize>(content: &[u8], kind: Kind) -> Option<T> {
     T::try_from_slice(encoded).ok()
 }
 
-impl<R: Read> Source for RecordReader<R> {
+impl<R: Read> SnapshotFileSource for RecordReader<R> {
     fn ask(&mut self, request: SnapshotRequest) -> Result<SnapshotAnswer, SnapshotFileError> {
         let offset = self.position;
         let (recorded_request, answer): (SnapshotRequest, SnapshotAnswer) =
-            self.read_value(Kind::Answer)?;
+            self.read_value(SnapshotRecordKind::Answer)?;
         if recorded_request != request {
             return Err(SnapshotFileError::Damaged(offset));
         }
@@ -317,26 +326,26 @@ impl<R: Read> Source for RecordReader<R> {
     }
 
     fn receipts(&mut self, _: Height) -> Result<Option<Vec<u8>>, SnapshotFileError> {
-        self.read_value(Kind::Receipts)
+        self.read_value(SnapshotRecordKind::Receipts)
     }
 
-    fn failures(&mut self) -> Result<Failures, SnapshotFileError> {
+    fn failures(&mut self) -> Result<FailuresByHeight, SnapshotFileError> {
         // Files of version 1 have no records of failures.
         if self.version == 1 {
-            return Ok(Failures::new());
+            return Ok(FailuresByHeight::new());
         }
-        self.read_value(Kind::Failures)
+        self.read_value(SnapshotRecordKind::Failures)
     }
 
-    fn older(&mut self) -> Result<Vec<OldBlock>, SnapshotFileError> {
+    fn older(&mut self) -> Result<Vec<SnapshotFileBlock>, SnapshotFileError> {
         let (offset, content) = self.read_record()?;
         self.decode_blocks_or_end(offset, &content)
     }
 
-    fn end(&mut self, counts: Counts) -> Result<(), SnapshotFileError> {
+    fn end(&mut self, counts: SnapshotTotals) -> Result<(), SnapshotFileError> {
         // The recorded totals must match what was read, and no byte may follow them.
         let offset = self.position;
-        let is_intact = self.end == Some(counts) && self.read_up_to(1)?.is_empty();
+        let is_intact = self.totals == Some(counts) && self.read_up_to(1)?.is_empty();
         if !is_intact {
             return Err(SnapshotFileError::Damaged(offset));
         }

@@ -6,11 +6,14 @@ use axolotl_common::{Height, limits::MAX_BLOCK_RECORD_BYTES};
 use axolotl_storage::{block_log::failed_count, state_store::Base};
 
 use super::{
-    SnapshotFileError, Source,
-    format::{Counts, Failures, Kind, MAX_RECORD_BYTES, OldBlock, RecordWriter},
+    SnapshotFileError, SnapshotFileSource,
+    format::{
+        FailuresByHeight, MAX_RECORD_BYTES, RecordWriter, SnapshotFileBlock, SnapshotRecordKind,
+        SnapshotTotals,
+    },
 };
 use crate::{
-    Chain, SnapshotAnswer, SnapshotRequest, StorageError, certificates::ProofCheck,
+    Chain, SnapshotAnswer, SnapshotRequest, StorageError, certificates::StoredProofVerifier,
     serve::serve_from,
 };
 
@@ -29,7 +32,7 @@ fn export_error(error: StorageError) -> SnapshotFileError {
 }
 
 /// Answers requests from a chain, and writes each answer to a snapshot file.
-pub(super) struct Recorder<'a, W: Write> {
+pub(super) struct SnapshotRecorder<'a, W: Write> {
     chain: &'a Chain,
     /// The view of the checkpoint that is recorded. It is released before the older blocks are
     /// read, because the store's file grows while a view is held.
@@ -38,35 +41,35 @@ pub(super) struct Recorder<'a, W: Write> {
     /// Whether the older blocks are recorded too.
     with_blocks: bool,
     /// Height of the lowest block that is recorded so far.
-    lowest: Height,
+    lowest_height: Height,
     /// Failures of the blocks that were recorded last, until they are written too.
-    failures: Failures,
-    proofs: ProofCheck<'a>,
+    unwritten_failures: FailuresByHeight,
+    proof_check: StoredProofVerifier<'a>,
     /// Height of the target block.
-    head: Height,
+    target_height: Height,
 }
 
-impl<'a, W: Write> Recorder<'a, W> {
+impl<'a, W: Write> SnapshotRecorder<'a, W> {
     /// Starts a file with the state of the chain's last checkpoint.
     pub(super) fn new(
         chain: &'a Chain,
         file: W,
         with_blocks: bool,
     ) -> Result<Self, SnapshotFileError> {
-        let base = chain.inner.layers.base();
+        let base = chain.shared.layers.base();
         if base.height() == chain.origin().height().0 {
             return Err(SnapshotFileError::NoBlocks);
         }
 
         Ok(Self {
             chain,
-            proofs: ProofCheck::new(chain),
-            head: Height(base.height()),
+            proof_check: StoredProofVerifier::new(chain),
+            target_height: Height(base.height()),
             base: Some(base),
             file: RecordWriter::new(file, chain.spec().genesis_hash_block())?,
             with_blocks,
-            lowest: Height(0),
-            failures: Failures::new(),
+            lowest_height: Height(0),
+            unwritten_failures: FailuresByHeight::new(),
         })
     }
 
@@ -78,15 +81,15 @@ impl<'a, W: Write> Recorder<'a, W> {
     ) -> Result<(), StorageError> {
         let has_failed_transactions = receipts.map_or(0, failed_count) > 0;
         if has_failed_transactions
-            && let Some(encoded) = self.chain.inner.blocks.failures(height)?
+            && let Some(encoded) = self.chain.shared.block_log.failures(height)?
         {
-            self.failures.insert(height, encoded);
+            self.unwritten_failures.insert(height, encoded);
         }
         Ok(())
     }
 }
 
-impl<W: Write> Source for Recorder<'_, W> {
+impl<W: Write> SnapshotFileSource for SnapshotRecorder<'_, W> {
     fn ask(&mut self, request: SnapshotRequest) -> Result<SnapshotAnswer, SnapshotFileError> {
         let base = self
             .base
@@ -99,7 +102,8 @@ impl<W: Write> Source for Recorder<'_, W> {
             });
         };
 
-        self.file.write(Kind::Answer, &(&request, &answer))?;
+        self.file
+            .write(SnapshotRecordKind::Answer, &(&request, &answer))?;
         Ok(answer)
     }
 
@@ -109,30 +113,31 @@ impl<W: Write> Source for Recorder<'_, W> {
             .raw_receipts(target_height)
             .map_err(export_error)?
             .map(|bytes| bytes.to_vec());
-        self.file.write(Kind::Receipts, &receipts)?;
+        self.file.write(SnapshotRecordKind::Receipts, &receipts)?;
 
         self.collect_failures(target_height, receipts.as_deref())?;
-        self.lowest = target_height;
+        self.lowest_height = target_height;
         Ok(receipts)
     }
 
-    fn failures(&mut self) -> Result<Failures, SnapshotFileError> {
-        self.file.write(Kind::Failures, &self.failures)?;
-        Ok(std::mem::take(&mut self.failures))
+    fn failures(&mut self) -> Result<FailuresByHeight, SnapshotFileError> {
+        self.file
+            .write(SnapshotRecordKind::Failures, &self.unwritten_failures)?;
+        Ok(std::mem::take(&mut self.unwritten_failures))
     }
 
-    fn older(&mut self) -> Result<Vec<OldBlock>, SnapshotFileError> {
+    fn older(&mut self) -> Result<Vec<SnapshotFileBlock>, SnapshotFileError> {
         // The state is recorded, so release its view and let the store reuse those pages.
         self.base = None;
 
         let oldest = self.chain.oldest_block();
         let mut batch = Vec::new();
         let mut batch_bytes = 0;
-        while self.with_blocks && self.lowest > oldest {
+        while self.with_blocks && self.lowest_height > oldest {
             // A running node may prune the block before or during the read. The snapshot then ends
             // above that block, whatever the result of the read.
-            let height = Height(self.lowest.0 - 1);
-            let read = self.chain.inner.blocks.read(height);
+            let height = Height(self.lowest_height.0 - 1);
+            let read = self.chain.shared.block_log.read(height);
             if height < self.chain.oldest_block() {
                 break;
             }
@@ -150,35 +155,35 @@ impl<W: Write> Source for Recorder<'_, W> {
             let Ok(proof) = record.proof() else {
                 return Err(SnapshotFileError::MissingBlock(height));
             };
-            self.proofs
-                .check(record.block(), &proof)
+            self.proof_check
+                .verify(record.block(), &proof)
                 .map_err(export_error)?;
 
-            batch.push(OldBlock {
+            batch.push(SnapshotFileBlock {
                 block: record.block().to_vec(),
                 proof,
                 receipts: record.encoded_receipts().map(<[u8]>::to_vec),
             });
             self.collect_failures(height, record.encoded_receipts())?;
-            self.lowest = height;
+            self.lowest_height = height;
         }
 
         // The blocks were read downwards, but a batch is stored in ascending order.
         batch.reverse();
         if !batch.is_empty() {
-            self.file.write(Kind::Blocks, &batch)?;
+            self.file.write(SnapshotRecordKind::Blocks, &batch)?;
         }
         Ok(batch)
     }
 
-    fn end(&mut self, counts: Counts) -> Result<(), SnapshotFileError> {
+    fn end(&mut self, counts: SnapshotTotals) -> Result<(), SnapshotFileError> {
         // Mark the recorded certificates as verified, so that the next backup can skip them.
-        let marks = self.chain.inner.blocks.marks();
+        let marks = self.chain.shared.block_log.marks();
         marks
-            .note_verified(self.lowest, self.head)
+            .note_verified(self.lowest_height, self.target_height)
             .map_err(StorageError::from)?;
 
-        self.file.write(Kind::End, &counts)?;
+        self.file.write(SnapshotRecordKind::End, &counts)?;
         self.file.flush()
     }
 }

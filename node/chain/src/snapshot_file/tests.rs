@@ -65,7 +65,7 @@ fn with_epochs(dir: &Path, to: u64) -> Chain {
     let recovery = sign(&chain, two_survive(&chain, 5, None), &[1, 2, 5]);
     let activated = chain.recovery().activate(&recovery, None);
     assert!(
-        matches!(activated, Ok(Activated::Now { .. })),
+        matches!(activated, Ok(RecordActivation::TookEffect { .. })),
         "{activated:?}"
     );
     grow_by(&chain, to, &[1, 2, 5]);
@@ -170,7 +170,7 @@ fn a_streamed_snapshot_stays_at_its_checkpoint_while_the_chain_grows() {
     assert!(stream.bytes == file);
 }
 
-fn refused(outcome: Result<Activated, RecordError>) -> RestartFault {
+fn refused(outcome: Result<RecordActivation, RecordError>) -> RestartFault {
     match outcome {
         Err(RecordError::Rejected(RecordRejection::Invalid(InvalidRecord::Restart(why)))) => why,
         other => panic!("{other:?}"),
@@ -195,7 +195,10 @@ fn new_validators_restart_a_lost_chain_from_its_snapshot() {
     let record = restart([11, 12, 13, 14]);
     let activated = chain.recovery().activate(&record, None);
     assert!(
-        matches!(activated, Ok(Activated::Now { adopted: None })),
+        matches!(
+            activated,
+            Ok(RecordActivation::TookEffect { adopted: None })
+        ),
         "{activated:?}"
     );
 
@@ -388,8 +391,8 @@ fn fail_twice(chain: &Chain) {
 fn has_both_failures(chain: &Chain) {
     for height in [1, 2] {
         let receipts = chain
-            .inner
-            .stored(Height(height))
+            .shared
+            .read_block(Height(height))
             .unwrap()
             .unwrap()
             .receipts;

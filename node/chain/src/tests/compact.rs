@@ -86,7 +86,7 @@ fn compact_formats_are_written_only_after_a_record_enables_short_signatures() {
     grow(&chain, 5);
     chain.close().unwrap();
     assert_eq!(fs::read(&version).unwrap(), b"1\n");
-    assert!(!chain.inner.layers.store().has_short_index());
+    assert!(!chain.shared.layers.store().has_short_index());
 
     end_rollback(&chain);
     assert_eq!(fs::read(&version).unwrap(), b"2\n");
@@ -106,7 +106,7 @@ fn compact_formats_are_written_only_after_a_record_enables_short_signatures() {
         fs::remove_file(dir.path().join(lost)).unwrap();
         let chain = open(dir.path(), uncached());
         assert_eq!(view(&chain), expected, "{lost}");
-        assert!(chain.inner.layers.store().has_short_index(), "{lost}");
+        assert!(chain.shared.layers.store().has_short_index(), "{lost}");
     }
 
     fs::write(&version, "1\n").unwrap();
@@ -124,7 +124,7 @@ fn colliding_hash_prefixes_never_return_the_wrong_transaction() {
     let chain = switched(dir.path(), uncached());
     let hash = block_txs(9)[1].hash();
     assert_eq!(
-        chain.indexes().possible_places(&twin(hash)).unwrap(),
+        chain.indexes().possible_positions(&twin(hash)).unwrap(),
         [(Height(9), 1)]
     );
     assert_eq!(place_of(&chain, &twin(hash)).unwrap(), None);
@@ -134,9 +134,9 @@ fn colliding_hash_prefixes_never_return_the_wrong_transaction() {
         let mut other = Pending::default();
         other.transactions.insert(twin(hash), (height, 0));
         let add = |store: &axolotl_storage::state_store::StateStore| store.add_index(&other);
-        chain.inner.write_store(add).unwrap();
+        chain.shared.write_store(add).unwrap();
     }
-    assert_eq!(chain.indexes().possible_places(&hash).unwrap().len(), 3);
+    assert_eq!(chain.indexes().possible_positions(&hash).unwrap().len(), 3);
     assert_eq!(place_of(&chain, &hash).unwrap(), Some((Height(9), 1)));
 
     // A damaged block neither hides the transaction, nor lets another hash pass for unknown.
@@ -165,8 +165,8 @@ fn a_transaction_in_a_pruned_block_is_reported_as_not_held() {
     let chain = switched(dir.path(), options);
     assert!(
         chain
-            .inner
-            .blocks
+            .shared
+            .block_log
             .drop_below(Height(11), &|_| false)
             .unwrap()
     );

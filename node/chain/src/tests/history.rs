@@ -307,10 +307,10 @@ fn pruning_drops_old_blocks_but_keeps_those_that_change_the_validators() {
             );
         }
         // Found damaged, and pruned before its repair.
-        let noted = &chain.inner.damaged;
+        let noted = &chain.shared.damaged_heights;
         noted.send_modify(|known| known.extend([Height(2)]));
         let mut scrub = Scrub::new(chain.clone());
-        while !matches!(scrub.step().unwrap(), Scrubbed::End) {}
+        while !matches!(scrub.step().unwrap(), BlockScrubOutcome::End) {}
         assert!(noted.borrow().is_empty(), "or passes would never end");
     };
     check(&chain);
@@ -330,9 +330,9 @@ fn pruning_by_size_exceeds_the_requested_bytes_by_at_most_one_segment() {
     grow(&chain, 1_300);
     chain.close().unwrap();
     let freed_by = |bytes, needed| {
-        let before = chain.inner.blocks.total_bytes();
+        let before = chain.shared.block_log.total_bytes();
         prune_bytes(&chain, bytes, Height(needed)).unwrap();
-        before - chain.inner.blocks.total_bytes()
+        before - chain.shared.block_log.total_bytes()
     };
     assert_eq!(freed_by(0, u64::MAX), 0);
     assert_eq!(freed_by(SEGMENT, 2), 0, "no full copy holds them");
@@ -360,15 +360,15 @@ fn pruning_keeps_the_blocks_of_an_unfinished_checkpoint() {
         append(&chain, block_txs(height), Vec::new());
     }
     let oldest_after_pruning = || {
-        prune_blocks(&chain, MIN_BLOCKS, Height(u64::MAX)).unwrap();
+        prune_blocks(&chain, MIN_RETAINED_BLOCKS, Height(u64::MAX)).unwrap();
         chain.oldest_block()
     };
     // The checkpoint's thread needs this lock to finish.
-    let views = chain.inner.layers.order_views();
+    let views = chain.shared.layers.lock_view_order();
     chain.publish().unwrap();
-    assert_eq!(chain.inner.checkpointer.lock().height(), 1_200);
+    assert_eq!(chain.shared.checkpointer.lock().height(), 1_200);
     assert_eq!(oldest_after_pruning(), Height(1));
     drop(views);
-    chain.inner.checkpointer.lock().join().unwrap();
+    chain.shared.checkpointer.lock().join().unwrap();
     assert_ne!(oldest_after_pruning(), Height(1));
 }

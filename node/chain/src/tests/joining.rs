@@ -87,13 +87,14 @@ fn ask(peer: &Chain, request: &SnapshotRequest) -> Option<SnapshotAnswer> {
     let request = borsh::to_vec(request).unwrap();
     let request = SnapshotRequest::try_from_slice(&request).unwrap();
     let answer =
-        borsh::to_vec(&serve_snapshot(peer, &request, crate::Requester::Other).unwrap()?).unwrap();
+        borsh::to_vec(&serve_snapshot(peer, &request, crate::StateSyncRequester::Other).unwrap()?)
+            .unwrap();
     Some(SnapshotAnswer::try_from_slice(&answer).unwrap())
 }
 
 /// The block whose state a peer serves to this chain.
 fn served(peer: &Chain, chain: &Chain) -> RawBlock {
-    let former = chain.state_sync().unfinished_copy().map(|copy| copy.height);
+    let former = chain.state_sync().unfinished().map(|copy| copy.height);
     match ask(peer, &SnapshotRequest::Head(former)) {
         Some(SnapshotAnswer::Head(block)) => block.into(),
         other => panic!("{other:?}"),
@@ -123,12 +124,12 @@ fn walk(peer: &Chain, chain: &Chain, head: &RawBlock) -> EpochWalk {
 }
 
 /// Begins to copy the state that a peer serves, or goes on with that.
-fn begin(peer: &Chain, chain: &Chain) -> StateCopy {
+fn begin(peer: &Chain, chain: &Chain) -> StateSyncDownload {
     let head = served(peer, chain);
     let receipts = peer.raw_receipts(head.proof.height()).unwrap();
-    let walk = walk(peer, chain, &head).of_peer(key(1).public(), Epoch(0));
-    let mut copy = walk.copy(&head, receipts.as_ref()).unwrap();
-    if let Some(encoded) = peer.inner.blocks.failures(copy.height()).unwrap() {
+    let walk = walk(peer, chain, &head).with_peer(key(1).public(), Epoch(0));
+    let mut copy = walk.start_download(&head, receipts.as_ref()).unwrap();
+    if let Some(encoded) = peer.shared.block_log.failures(copy.height()).unwrap() {
         copy.add_failures(&encoded);
     }
     copy
@@ -136,8 +137,8 @@ fn begin(peer: &Chain, chain: &Chain) -> StateCopy {
 
 /// Copies so many parts at most, and returns how many there were. They are smaller than those that a node serves, or all
 /// would be one.
-fn copy_parts(copy: &mut StateCopy, peer: &Chain, most: usize) -> usize {
-    let base = peer.inner.layers.base();
+fn copy_parts(copy: &mut StateSyncDownload, peer: &Chain, most: usize) -> usize {
+    let base = peer.shared.layers.base();
     assert_eq!(base.height(), copy.height().0);
     let limits = PartLimits {
         leaves: 20,
@@ -185,11 +186,11 @@ fn fill(chain: &Chain, peer: &Chain, floor: u64) {
 fn fill_missing(chain: &Chain, peer: &Chain, floor: u64) -> usize {
     let (mut backfill, mut fetched) = (Backfill::new(chain.clone()).unwrap(), 0);
     loop {
-        while backfill.take_own(Height(floor)).unwrap() {}
-        let Some(wanted) = backfill.wanted(37, Height(floor)) else {
+        while backfill.add_logged_blocks(Height(floor)).unwrap() {}
+        let Some(wanted) = backfill.heights_to_fetch(37, Height(floor)) else {
             break;
         };
-        let blocks: Vec<Replacement> = wanted.map(|height| given(peer, height)).collect();
+        let blocks: Vec<UnverifiedBlock> = wanted.map(|height| given(peer, height)).collect();
         fetched += blocks.len();
         backfill.add(&blocks).unwrap();
     }
@@ -204,7 +205,7 @@ fn check_head(chain: &Chain, peer: &Chain, height: u64) {
     assert_eq!(head.validators.epoch(), peer.head().validators.epoch());
     let state = |chain: &Chain| dump(&*chain.state(Height(height)).unwrap());
     assert_eq!(state(chain), state(peer));
-    assert_eq!(*chain.sets(), *peer.sets());
+    assert_eq!(*chain.validator_sets(), *peer.validator_sets());
     assert_eq!(
         chain.recovery().newest_record(),
         peer.recovery().newest_record()
@@ -281,7 +282,7 @@ fn a_state_sync_request_makes_a_new_chain_write_its_first_checkpoint() {
     let peer = open_four(dir.path(), options(NEVER));
     grow_by(&peer, 2, &[1, 2, 3]);
     assert_eq!(ask(&peer, &SnapshotRequest::Head(None)), None);
-    peer.inner.checkpointer.lock().join().unwrap();
+    peer.shared.checkpointer.lock().join().unwrap();
     assert!(ask(&peer, &SnapshotRequest::Head(None)).is_some());
 }
 
@@ -290,7 +291,7 @@ fn an_interrupted_state_sync_resumes_only_while_the_peer_serves_the_same_state()
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(peer_dir.path());
     let chain = open_four(dir.path(), options(NEVER));
-    assert_eq!(chain.state_sync().unfinished_copy(), None);
+    assert_eq!(chain.state_sync().unfinished(), None);
     let mut copy = begin(&peer, &chain);
     assert_eq!(copy_parts(&mut copy, &peer, 7), 7);
     copy.save().unwrap();
@@ -303,11 +304,11 @@ fn an_interrupted_state_sync_resumes_only_while_the_peer_serves_the_same_state()
 
     let chain = open_four(dir.path(), options(NEVER));
     assert_eq!(chain.head().height(), Height(0));
-    let unfinished = UnfinishedCopy {
+    let unfinished = UnfinishedStateSync {
         height: Height(SERVED),
         peer: Some(key(1).public()),
     };
-    assert_eq!(chain.state_sync().unfinished_copy(), Some(unfinished));
+    assert_eq!(chain.state_sync().unfinished(), Some(unfinished));
     let goes_on = copied(dir.path());
     let copy = begin(&peer, &chain);
     assert_eq!(copy.progress(), saved);
@@ -372,7 +373,7 @@ fn state_sync_completes_after_a_crash_at_any_step_of_adopting_the_state() {
     for dir in [logged, unnoted, written, after] {
         let chain = open_four(dir.path(), options(NEVER));
         check_head(&chain, &peer, SERVED);
-        assert_eq!(chain.state_sync().unfinished_copy(), None);
+        assert_eq!(chain.state_sync().unfinished(), None);
         follow(&chain, &peer, HEAD);
         fill(&chain, &peer, 1);
         check_all(&chain, &peer);
@@ -386,12 +387,12 @@ fn a_backfill_ends_when_another_state_sync_moves_the_oldest_block() {
     let chain = open_four(dir.path(), options(NEVER));
     join(&chain, &peer);
     let mut backfill = Backfill::new(chain.clone()).unwrap();
-    assert_eq!(backfill.wanted(10, Height(1)), Some(170..=179));
+    assert_eq!(backfill.heights_to_fetch(10, Height(1)), Some(170..=179));
     peer.close().unwrap();
     drop(peer);
     let peer = open_four(peer_dir.path(), options(NEVER));
     join(&chain, &peer);
-    assert_eq!(backfill.wanted(10, Height(1)), None);
+    assert_eq!(backfill.heights_to_fetch(10, Height(1)), None);
     backfill.add(&[given(&peer, 179)]).unwrap();
     assert_eq!(chain.oldest_block(), Height(HEAD), "181 to 199 are missing");
     fill(&chain, &peer, 1);
@@ -427,10 +428,10 @@ fn check_index(chain: &Chain) -> u64 {
                 .map(|(index, _)| (height, index)),
         );
     }
-    assert_eq!(found.places, expected);
+    assert_eq!(found.positions, expected);
     expected.reverse();
     let ascending = indexed(chain, &account, crate::Order::OldestFirst);
-    assert_eq!(ascending.unwrap().places, expected);
+    assert_eq!(ascending.unwrap().positions, expected);
     found.complete_from.0
 }
 

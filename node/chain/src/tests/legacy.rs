@@ -7,7 +7,7 @@ use axolotl_ledger::ChainSpec;
 use tempfile::TempDir;
 
 use super::{crash::copied, support::dump};
-use crate::{Chain, GenesisState, Replay, StorageOptions};
+use crate::{Chain, GenesisState, ReplayProgress, StorageOptions};
 
 const HEAD: Height = Height(4);
 const BLOCK_LOG: &str = "blocks/00000000000000000000.log";
@@ -25,14 +25,14 @@ fn released() -> TempDir {
     dir
 }
 
-fn open(dir: &Path, progress: &mut dyn FnMut(Replay)) -> Chain {
+fn open(dir: &Path, progress: &mut dyn FnMut(ReplayProgress)) -> Chain {
     let file = dir.join("genesis.json");
     let document = GenesisDocument::parse(&fs::read(&file).unwrap()).unwrap();
     let (spec, _) = ChainSpec::from_document(document).unwrap();
     let options = StorageOptions {
         checkpoint_blocks: 1,
         // As on a long chain, where a node that lost its state waits for a peer's.
-        awaits_state_from: Some(1),
+        min_blocks_for_state_sync: Some(1),
         ..StorageOptions::default()
     };
     Chain::open(dir, spec, GenesisState::File(file), options, progress).unwrap()
@@ -57,7 +57,11 @@ fn a_migration_resumes_after_a_crash_at_each_step() {
 
     for (step, crashed) in crashes.iter().enumerate() {
         let chain = open(crashed.path(), &mut |_| {});
-        assert_eq!(chain.head().place(), (HEAD.0, Epoch(1)), "step {step}");
+        assert_eq!(
+            chain.head().height_and_epoch(),
+            (HEAD.0, Epoch(1)),
+            "step {step}"
+        );
         for height in 0..=HEAD.0 {
             let state = |chain: &Chain| dump(&*chain.state(Height(height)).unwrap());
             assert_eq!(state(&chain), state(&migrated), "step {step}");

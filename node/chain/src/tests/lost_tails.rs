@@ -28,13 +28,19 @@ fn a_checkpoint_ahead_of_the_block_log_is_kept_and_the_lost_blocks_are_repaired(
         let chain = open(dir.path(), options(NEVER));
         assert_eq!(chain.head().height(), Height(9));
         assert!(chain.repairs().has_lost_head());
-        assert_eq!(chain.repairs().damaged().borrow().first(), Some(&height));
+        assert_eq!(
+            chain.repairs().subscribe_damaged().borrow().first(),
+            Some(&height)
+        );
         let raw = scrub::proven(&peer, height.0);
         chain
             .repairs()
             .repair(
                 height,
-                &chain.repairs().with_receipts(raw.block, raw.proof).unwrap(),
+                &chain
+                    .repairs()
+                    .recreate_receipts(raw.block, raw.proof)
+                    .unwrap(),
             )
             .unwrap();
     }

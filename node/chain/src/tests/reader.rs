@@ -8,10 +8,10 @@ use super::{
     scrub::{given, noted, proven, read_on},
     *,
 };
-use crate::{cache::HOT_READS, reader::FEW_TRANSACTIONS};
+use crate::{cache::PARTIAL_READS_BEFORE_CACHING, reader::MAX_SMALL_BLOCK_TRANSACTIONS};
 
 const BUSY: Height = Height(1);
-const COUNT: usize = 3 * FEW_TRANSACTIONS;
+const COUNT: usize = 3 * MAX_SMALL_BLOCK_TRANSACTIONS;
 
 /// A chain whose block [`BUSY`] has transfers, calls that log and calls that fail, and has left the cache.
 fn busy(dir: &Path) -> Chain {
@@ -89,7 +89,7 @@ fn partial_reads_return_the_same_data_as_decoding_the_whole_block() {
 fn a_block_is_cached_when_it_is_small_or_read_repeatedly() {
     let dir = tempfile::tempdir().unwrap();
     let chain = busy(dir.path());
-    for _ in 1..HOT_READS {
+    for _ in 1..PARTIAL_READS_BEFORE_CACHING {
         in_part(&chain);
     }
     for height in [BUSY, Height(2)] {
@@ -109,7 +109,7 @@ fn a_partial_read_reports_a_damaged_block_and_succeeds_after_its_repair() {
     assert!(matches!(error, StorageError::Damaged { .. }), "{error}");
     assert_eq!(noted(&chain), [BUSY.0]);
 
-    let without = Replacement {
+    let without = UnverifiedBlock {
         receipts: None,
         ..good.clone()
     };
@@ -134,14 +134,17 @@ fn a_wrong_proof_or_sender_count_is_damage_despite_a_valid_checksum() {
             receipts: None,
             senders: &senders,
         };
-        chain.inner.blocks.append(&record).unwrap();
-        chain.inner.blocks.sync().unwrap();
+        chain.shared.block_log.append(&record).unwrap();
+        chain.shared.block_log.sync().unwrap();
         let read = BlockReader::new(&chain, BUSY);
         let error = read
             .and_then(|block| block.unwrap().transaction(0))
             .unwrap_err();
         assert!(matches!(error, StorageError::Damaged { .. }), "{error}");
         assert_eq!(noted(&chain), [BUSY.0]);
-        assert_eq!(read_on(&mut Scrub::new(chain)), Scrubbed::Damaged(BUSY));
+        assert_eq!(
+            read_on(&mut Scrub::new(chain)),
+            BlockScrubOutcome::Damaged(BUSY)
+        );
     }
 }

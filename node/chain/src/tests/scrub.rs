@@ -61,10 +61,10 @@ fn decided(dir: &Path) -> Chain {
 }
 
 /// What a peer gives for a block.
-pub(super) fn given(peer: &Chain, height: u64) -> Replacement {
+pub(super) fn given(peer: &Chain, height: u64) -> UnverifiedBlock {
     let raw = peer.raw_blocks(Height(height), 1, 1).unwrap().remove(0);
-    Replacement {
-        failures: peer.inner.blocks.failures(Height(height)).unwrap(),
+    UnverifiedBlock {
+        failures: peer.shared.block_log.failures(Height(height)).unwrap(),
         block: raw.block,
         proof: raw.proof,
         receipts: peer.raw_receipts(Height(height)).unwrap(),
@@ -72,7 +72,7 @@ pub(super) fn given(peer: &Chain, height: u64) -> Replacement {
 }
 
 /// As [`given`], for a chain whose certificates are empty: a repair verifies them.
-pub(super) fn proven(peer: &Chain, height: u64) -> Replacement {
+pub(super) fn proven(peer: &Chain, height: u64) -> UnverifiedBlock {
     let (mut replacement, key) = (given(peer, height), KeyPair::from_seed(&[1; 32]));
     let mut one = replacement.proof.certificate().unwrap().clone();
     one.epoch = peer.epochs().validators_at(Height(height)).unwrap().epoch();
@@ -90,17 +90,17 @@ pub(super) fn proven(peer: &Chain, height: u64) -> Replacement {
 }
 
 /// Reads up to the next damaged block, or to the head.
-pub(super) fn read_on(scrub: &mut Scrub) -> Scrubbed {
+pub(super) fn read_on(scrub: &mut Scrub) -> BlockScrubOutcome {
     loop {
         match scrub.step().unwrap() {
-            Scrubbed::Whole(bytes) => assert!(bytes > 500, "{bytes}"),
+            BlockScrubOutcome::Intact(bytes) => assert!(bytes > 500, "{bytes}"),
             found => return found,
         }
     }
 }
 
 pub(super) fn noted(chain: &Chain) -> Vec<u64> {
-    let damaged = chain.repairs().damaged();
+    let damaged = chain.repairs().subscribe_damaged();
     let damaged = damaged.borrow();
     damaged.iter().map(|height| height.0).collect()
 }
@@ -109,7 +109,10 @@ pub(super) fn noted(chain: &Chain) -> Vec<u64> {
 fn a_scrub_finds_damaged_blocks_and_only_valid_replacements_repair_them() {
     let (dir, peer_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (chain, peer) = (decided(dir.path()), decided(peer_dir.path()));
-    assert_eq!(read_on(&mut Scrub::new(chain.clone())), Scrubbed::End);
+    assert_eq!(
+        read_on(&mut Scrub::new(chain.clone())),
+        BlockScrubOutcome::End
+    );
     // One in each epoch, and the one that carries the record between them.
     for height in [3, 6, 9] {
         damage(dir.path(), &chain, height);
@@ -128,10 +131,10 @@ fn a_scrub_finds_damaged_blocks_and_only_valid_replacements_repair_them() {
     let mut scrub = Scrub::new(chain.clone());
     for height in [3, 6, 9] {
         let found = read_on(&mut scrub);
-        assert_eq!(found, Scrubbed::Damaged(Height(height)));
+        assert_eq!(found, BlockScrubOutcome::Damaged(Height(height)));
         let (good, other) = (given(&peer, height), given(&peer, height + 1));
         let unsigned = certificate(&peer.block(Height(height)).unwrap().unwrap().block);
-        let change = |change: &dyn Fn(&mut Replacement)| {
+        let change = |change: &dyn Fn(&mut UnverifiedBlock)| {
             let mut changed = good.clone();
             change(&mut changed);
             changed
@@ -155,7 +158,7 @@ fn a_scrub_finds_damaged_blocks_and_only_valid_replacements_repair_them() {
         }
         chain.repairs().repair(Height(height), &good).unwrap();
     }
-    assert_eq!(read_on(&mut scrub), Scrubbed::End);
+    assert_eq!(read_on(&mut scrub), BlockScrubOutcome::End);
     assert_eq!(noted(&chain), [0_u64; 0]);
     assert_eq!(view(&chain), view(&peer));
     drop((chain, scrub));
@@ -177,15 +180,18 @@ fn a_lost_log_tail_is_marked_damaged_and_its_receipts_are_recomputed() {
 
     let mut scrub = Scrub::new(chain.clone());
     for height in 5..=12 {
-        assert_eq!(read_on(&mut scrub), Scrubbed::Damaged(Height(height)));
+        assert_eq!(
+            read_on(&mut scrub),
+            BlockScrubOutcome::Damaged(Height(height))
+        );
         let good = given(&peer, height);
         let found = chain
             .repairs()
-            .with_receipts(good.block.clone(), good.proof.clone());
+            .recreate_receipts(good.block.clone(), good.proof.clone());
         assert_eq!(found.as_ref(), Some(&good));
         chain.repairs().repair(Height(height), &good).unwrap();
     }
-    assert_eq!(read_on(&mut scrub), Scrubbed::End);
+    assert_eq!(read_on(&mut scrub), BlockScrubOutcome::End);
 }
 
 #[test]
@@ -203,8 +209,11 @@ fn receipts_cannot_be_recomputed_once_the_parent_state_is_pruned() {
     decide(&chain, 2, Vec::new());
     chain.close().unwrap();
     let mut scrub = Scrub::new(chain.clone());
-    assert_eq!(read_on(&mut scrub), Scrubbed::Damaged(Height(5)));
-    assert_eq!(chain.repairs().with_receipts(good.block, good.proof), None);
+    assert_eq!(read_on(&mut scrub), BlockScrubOutcome::Damaged(Height(5)));
+    assert_eq!(
+        chain.repairs().recreate_receipts(good.block, good.proof),
+        None
+    );
 }
 
 #[test]
@@ -212,10 +221,13 @@ fn a_scrub_clears_the_damage_mark_of_an_intact_block() {
     let dir = tempfile::tempdir().unwrap();
     let chain = decided(dir.path());
     chain
-        .inner
-        .damaged
+        .shared
+        .damaged_heights
         .send_modify(|known| known.extend([Height(4)]));
-    assert_eq!(read_on(&mut Scrub::new(chain.clone())), Scrubbed::End);
+    assert_eq!(
+        read_on(&mut Scrub::new(chain.clone())),
+        BlockScrubOutcome::End
+    );
     assert_eq!(
         noted(&chain),
         [0_u64; 0],
@@ -229,8 +241,8 @@ fn a_block_is_repaired_without_receipts_if_no_peer_has_them() {
     let (chain, peer) = (decided(dir.path()), decided(peer_dir.path()));
     damage(dir.path(), &chain, 5);
     let mut scrub = Scrub::new(chain.clone());
-    assert_eq!(read_on(&mut scrub), Scrubbed::Damaged(Height(5)));
-    let without = Replacement {
+    assert_eq!(read_on(&mut scrub), BlockScrubOutcome::Damaged(Height(5)));
+    let without = UnverifiedBlock {
         receipts: None,
         ..given(&peer, 5)
     };

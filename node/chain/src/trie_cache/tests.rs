@@ -86,7 +86,7 @@ fn every_view_shows_its_own_checkpoint_while_buckets_split_and_merge() {
                 generation: 0,
             };
             store.commit(&pending, &checkpoint).unwrap();
-            let next = view.followed_by(store.base().unwrap().1, &pending.diff);
+            let next = view.advance_to(store.base().unwrap().1, &pending.diff);
             assert!(contents(&view) == before, "old view, checkpoint {number}");
             assert!(
                 contents(&next) == contents(&expected),

@@ -17,7 +17,7 @@ use axolotl_ledger::{
     state::{BUCKET_LEAVES, BranchKey, FIRST_KEY, LAST_KEY},
 };
 
-use super::{CachedBase, TYPICAL_BYTES};
+use super::{CachedBase, TYPICAL_ENTRY_BYTES};
 use crate::{Chain, StorageError, priority::at_low_priority};
 
 /// A state with fewer accounts and slots is not warmed up: the first few blocks read all of it.
@@ -35,17 +35,17 @@ const BRANCHES_PER_STEP: usize = 1_024;
 pub struct WarmUp {
     chain: Chain,
     /// `None` if the state is too small to need a warm-up.
-    walk: Option<Walk>,
+    walk: Option<WarmUpWalk>,
 }
 
 impl WarmUp {
     /// Prepares the warm-up of a chain, which must have its state.
     pub fn new(chain: Chain) -> Self {
-        let is_large = chain.inner.layers.base().leaves() >= MIN_LEAVES;
+        let is_large = chain.shared.layers.base().leaves() >= MIN_LEAVES;
 
         // Fill only half of the cache, to leave room for the buckets that blocks will read.
-        let branches_that_fit = chain.inner.options.trie_cache_bytes / 2 / TYPICAL_BYTES;
-        let walk = is_large.then(|| Walk::new(branches_that_fit.min(MAX_BRANCHES)));
+        let branches_that_fit = chain.shared.options.trie_cache_bytes / 2 / TYPICAL_ENTRY_BYTES;
+        let walk = is_large.then(|| WarmUpWalk::new(branches_that_fit.min(MAX_BRANCHES)));
         Self { chain, walk }
     }
 
@@ -59,27 +59,27 @@ impl WarmUp {
         };
 
         // Take a new view for each step: only a view of the newest checkpoint can fill the cache.
-        let view = self.chain.inner.layers.cached_base();
+        let view = self.chain.shared.layers.cached_base();
         Ok(at_low_priority(|| walk.step(&view))??)
     }
 }
 
 /// A breadth-first walk over the tries, and a scan of the accounts.
 #[derive(Debug)]
-struct Walk {
-    branches: VecDeque<BranchKey>,
+struct WarmUpWalk {
+    branch_queue: VecDeque<BranchKey>,
     /// How many more branches may be added to the queue.
-    room: usize,
+    remaining_branch_quota: usize,
     /// The first bytes of the account keys that are still to be read. Each takes one step.
-    accounts: RangeInclusive<u8>,
+    unread_account_prefixes: RangeInclusive<u8>,
 }
 
-impl Walk {
+impl WarmUpWalk {
     fn new(max_branches: usize) -> Self {
         let mut walk = Self {
-            branches: VecDeque::new(),
-            room: max_branches,
-            accounts: 0..=u8::MAX,
+            branch_queue: VecDeque::new(),
+            remaining_branch_quota: max_branches,
+            unread_account_prefixes: 0..=u8::MAX,
         };
         walk.enqueue(root_key(None));
         walk
@@ -87,16 +87,16 @@ impl Walk {
 
     /// Queues a branch for reading, unless the limit on branches is reached.
     fn enqueue(&mut self, key: BranchKey) {
-        if self.room > 0 {
-            self.room -= 1;
-            self.branches.push_back(key);
+        if self.remaining_branch_quota > 0 {
+            self.remaining_branch_quota -= 1;
+            self.branch_queue.push_back(key);
         }
     }
 
     /// Reads some queued branches, or else the next range of accounts. Returns whether there was
     /// anything to read.
     fn step(&mut self, view: &CachedBase) -> Result<bool, StateError> {
-        if !self.branches.is_empty() {
+        if !self.branch_queue.is_empty() {
             self.read_branches(view)?;
             return Ok(true);
         }
@@ -104,7 +104,7 @@ impl Walk {
         let account_count = view
             .branch(&root_key(None))?
             .map_or(0, |root| root.leaves());
-        let Some(first_byte) = self.accounts.next() else {
+        let Some(first_byte) = self.unread_account_prefixes.next() else {
             return Ok(false);
         };
         if account_count > MAX_ACCOUNTS {
@@ -127,7 +127,7 @@ impl Walk {
     /// Reads queued branches into the cache, and queues those of their children that are branches.
     fn read_branches(&mut self, view: &CachedBase) -> Result<(), StateError> {
         for _ in 0..BRANCHES_PER_STEP {
-            let Some(key) = self.branches.pop_front() else {
+            let Some(key) = self.branch_queue.pop_front() else {
                 break;
             };
 

@@ -31,7 +31,7 @@ pub(crate) fn unfitness(driver: &Driver) -> Option<Unfitness> {
         if let Some(epoch) = driver.lost_seal_epoch() {
             return Some(Unfitness::LostSeal(epoch));
         }
-        return driver.amnesia().votes.map(|loss| match loss.sign {
+        return driver.amnesia().lost_votes.map(|loss| match loss.evidence {
             LossEvidence::ShortLog | LossEvidence::Hole => Unfitness::DamagedLog,
             LossEvidence::Vote => Unfitness::LostVote,
         });

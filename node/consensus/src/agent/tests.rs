@@ -97,9 +97,9 @@ impl Bench {
         validator.replay(MINUTE, height_start(5), Vec::new());
         let sees = LocalView {
             stored_promises: Promises {
-                met: Some(start(1)),
+                accepted_start: Some(start(1)),
                 generation: 0,
-                promised: Some(ballot(2)),
+                promised_ballot: Some(ballot(2)),
                 provisional: None,
             },
             mandate: axolotl_common::Mandate::default(),
@@ -233,7 +233,7 @@ fn a_refused_directive_leaves_no_promise_and_no_seal() {
         }),
         (
             "other_start",
-            |b| b.sees.stored_promises.met = Some(start(2)),
+            |b| b.sees.stored_promises.accepted_start = Some(start(2)),
             &seal(3),
         ),
         (
@@ -456,7 +456,7 @@ fn a_draft_is_not_acknowledged_if_a_higher_ballot_was_promised_while_staging() {
         let Some(AgentEffect::StageDraft { task_id: task, .. }) = begun.last() else {
             panic!("{begun:?}");
         };
-        bench.sees.stored_promises.promised = Some(ballot(promised));
+        bench.sees.stored_promises.promised_ballot = Some(ballot(promised));
         bench.sees.staged_draft = Some(StagedDraft {
             ballot: ballot(3),
             draft: Box::new(draft),

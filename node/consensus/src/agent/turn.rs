@@ -65,7 +65,7 @@ impl AgentTurn<'_> {
                 );
             }
             AgentEvent::ActivationFinished { task_id, outcome } => {
-                self.on_attempt_finished(task_id, outcome)
+                self.on_attempt_finished(task_id, outcome);
             }
             AgentEvent::BlockFetched { task_id, block } => {
                 if let Some(next_attempt) =
@@ -166,7 +166,7 @@ impl AgentTurn<'_> {
             | Directive::Bar { .. }
             | Directive::KeepHistory
             | Directive::Prune { .. } => {
-                self.answer(ticket, Err(DirectiveError::NotForAgent), None)
+                self.answer(ticket, Err(DirectiveError::NotForAgent), None);
             }
         }
     }
@@ -180,9 +180,9 @@ impl AgentTurn<'_> {
         directive_epoch: Option<Epoch>,
         outcome: Result<DirectiveSuccess, DirectiveError>,
     ) {
-        recovery.newest_registry_start = self.promises.met;
+        recovery.newest_registry_start = self.promises.accepted_start;
         recovery.generation = self.promises.generation;
-        recovery.promised = self.promises.promised;
+        recovery.promised = self.promises.promised_ballot;
         recovery.sealed = self.driver.sealed_epoch();
         recovery.staged.clone_from(&self.node_view.staged_draft);
 
@@ -398,7 +398,7 @@ impl AgentTurn<'_> {
                 ..
             } => self.finish_staging(ballot, &draft, ticket, outcome.map(|_| ())),
             TaskWork::Activate { record, source } => {
-                self.finish_activation(&record, source, outcome)
+                self.finish_activation(&record, source, outcome);
             }
         }
     }
@@ -715,7 +715,7 @@ fn last_epoch_ended_by(draft: &EpochRecord) -> Epoch {
 /// mutant that disables fencing uses them.
 fn promises_that_admit(ballot: &Ballot) -> Promises {
     Promises {
-        met: Some(ballot.start),
+        accepted_start: Some(ballot.start),
         ..Promises::default()
     }
 }

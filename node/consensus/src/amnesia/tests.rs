@@ -157,7 +157,7 @@ fn answers_from_all_validators_allow_signing_after_a_truncated_log_but_not_a_cor
     for (sign, is_cleared) in [(LossEvidence::ShortLog, true), (LossEvidence::Hole, false)] {
         let lost = LostVotes {
             up_to: (Epoch(0), Height(7)),
-            sign,
+            evidence: sign,
         };
         let mut check = AmnesiaCheck::new(Duration::ZERO, LogEnd::default(), Some(lost));
         assert!(!signs_at(

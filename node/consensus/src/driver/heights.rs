@@ -63,12 +63,12 @@ impl Driver {
             complete_from: height_and_epoch,
             highest_own_vote,
         };
-        let lost_votes = self.persisted_amnesia.votes;
+        let lost_votes = self.persisted_amnesia.lost_votes;
         self.amnesia_check = AmnesiaCheck::new(now, log_end, lost_votes);
 
         // A log that was only cut short still replays correctly up to its end. After any other
         // loss, a replay might not reproduce what this node signed, so nothing is replayed.
-        let is_replayable = lost_votes.is_none_or(|lost| lost.sign == LossEvidence::ShortLog);
+        let is_replayable = lost_votes.is_none_or(|lost| lost.evidence == LossEvidence::ShortLog);
         records.retain(|record| {
             let is_of_this_height = (record.height, record.epoch) == height_and_epoch;
             is_replayable && is_of_this_height && record.entry != LogEntry::Seal

@@ -51,10 +51,10 @@ impl Driver {
             // that their sender is stuck.
             RelativePosition::Past if self.has_just_entered_height(now) => {}
             RelativePosition::OlderEpoch | RelativePosition::Past => {
-                self.send_head_certificate(now)
+                self.send_head_certificate(now);
             }
             RelativePosition::NewerEpoch => {
-                self.request_sync_for_newer_epoch(now, message.height())
+                self.request_sync_for_newer_epoch(now, message.height());
             }
             RelativePosition::Future => {
                 self.note_peer_at_height(message.height());
@@ -324,7 +324,7 @@ impl Driver {
         let is_already_reported = self
             .amnesia_check
             .lost_votes()
-            .is_some_and(|lost| lost.sign == LossEvidence::Vote);
+            .is_some_and(|lost| lost.evidence == LossEvidence::Vote);
         if !is_already_reported {
             self.effects.push(Effect::Unfit { vote });
         }

@@ -319,14 +319,14 @@ impl Driver {
     /// Must be called before [`Self::replay`].
     pub fn restore_amnesia(&mut self, amnesia: Amnesia) {
         self.persisted_amnesia = amnesia;
-        self.lost_seal_epoch = amnesia.seal;
+        self.lost_seal_epoch = amnesia.lost_seal;
     }
 
     /// Returns what the log is known to have lost.
     pub fn amnesia(&self) -> Amnesia {
         Amnesia {
-            votes: self.amnesia_check.lost_votes(),
-            seal: self.lost_seal_epoch,
+            lost_votes: self.amnesia_check.lost_votes(),
+            lost_seal: self.lost_seal_epoch,
         }
     }
 
@@ -609,12 +609,12 @@ impl Driver {
             }
             Input::HasWork(has_work) => self.on_work(has_work)?,
             Input::HasOnlyHeavyWork(has_only_heavy_work) => {
-                self.on_only_heavy_work(has_only_heavy_work)
+                self.on_only_heavy_work(has_only_heavy_work);
             }
             Input::HeavyBlock { height, builder } => self.start_heavy_round(height, builder)?,
             Input::Backlog(transactions) => self.backlog_transactions = transactions,
             Input::TimeSinceLastTransaction(duration) => {
-                self.time_since_last_transaction = duration
+                self.time_since_last_transaction = duration;
             }
             Input::PrepareToStop => self.prepare_shutdown()?,
             Input::HighestVoteSeen(answer) => self.on_amnesia_answer(now, &answer)?,
@@ -713,7 +713,7 @@ impl Driver {
             CoreEvent::PublishProposal(proposal) => self.publish_proposal(proposal),
             CoreEvent::PublishPolka(certificate) => self.broadcast(Payload::Polka(certificate)),
             CoreEvent::PublishRoundCertificate(certificate) => {
-                self.broadcast(Payload::Round(certificate))
+                self.broadcast(Payload::Round(certificate));
             }
             CoreEvent::SetTimer(kind, round) => {
                 let after = self.step_timeout(kind, round);
@@ -898,7 +898,7 @@ impl Driver {
         match action {
             SyncTriggerAction::Wait => {}
             SyncTriggerAction::StartGracePeriod(after) => {
-                self.set_timer(TimerKind::SyncDelay, Round(0), after)
+                self.set_timer(TimerKind::SyncDelay, Round(0), after);
             }
             SyncTriggerAction::RequestSync(height_seen, retry_after) => {
                 self.effects.push(Effect::StartSync { height_seen });

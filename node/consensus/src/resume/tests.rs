@@ -48,8 +48,8 @@ fn loss(
     Some(
         StartupDecision::decide(&chain(), next, disk, certified.cloned().as_slice())
             .amnesia
-            .votes?
-            .sign,
+            .lost_votes?
+            .evidence,
     )
 }
 
@@ -209,9 +209,9 @@ fn a_certificate_proves_a_lost_vote_only_with_a_valid_own_precommit_that_the_log
 fn a_stored_loss_of_votes_applies_unless_the_node_has_voted_since() {
     for (height, expected) in [(5, Some(LossEvidence::Vote)), (4, None)] {
         let mut disk = disk(&[precommit(1)]);
-        disk.stored_amnesia.votes = Some(LostVotes {
+        disk.stored_amnesia.lost_votes = Some(LostVotes {
             up_to: (Epoch(1), Height(height)),
-            sign: LossEvidence::Vote,
+            evidence: LossEvidence::Vote,
         });
         assert_eq!(loss(&next(), &disk, None), expected);
     }

@@ -354,11 +354,11 @@ fn stored_amnesia_state_decodes_from_its_golden_bytes() {
         ]
         .concat();
         let amnesia = Amnesia {
-            votes: Some(LostVotes {
+            lost_votes: Some(LostVotes {
                 up_to: (Epoch(3), Height(9)),
-                sign,
+                evidence: sign,
             }),
-            seal: Some(Epoch(2)),
+            lost_seal: Some(Epoch(2)),
         };
         assert_eq!(borsh::from_slice::<Amnesia>(&stored).unwrap(), amnesia);
     }

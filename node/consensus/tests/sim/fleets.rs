@@ -27,7 +27,7 @@ pub(crate) fn random_fleet(seed: u64) -> Setup {
     let n = *[1, 2, 3, 4, 4, 4, 4, 5, 6, 7].choose(&mut rng).unwrap();
     let max_nodes = *[n, n + 1, 10].choose(&mut rng).unwrap();
     let origin = match rng.random_bool(0.5) {
-        true => InstanceOrigin::Given,
+        true => InstanceOrigin::External,
         false => InstanceOrigin::Registry,
     };
     let mut events = Vec::new();
@@ -120,7 +120,7 @@ fn given(
 ) -> Setup {
     let fleet = Fleet {
         max_nodes,
-        origin: InstanceOrigin::Given,
+        origin: InstanceOrigin::External,
         is_watched: false,
         zones: 0,
         spares: 0,

@@ -24,7 +24,7 @@ fn watched(seed: u64, n: usize, events: Vec<(Micros, Fault)>, until: Micros) -> 
     let fleet = Fleet {
         max_nodes: MAX_NODES,
         origin: match seed.is_multiple_of(2) {
-            true => InstanceOrigin::Given,
+            true => InstanceOrigin::External,
             false => InstanceOrigin::Registry,
         },
         is_watched: true,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::{Epoch, Zone, recovery::Ballot};
-use axolotl_registry_core::instance::{Crash, Exit, InstanceOrigin};
+use axolotl_registry_core::instance::{CrashCause, InstanceExit, InstanceOrigin};
 
 use super::{net::Micros, outages::Outage};
 
@@ -79,7 +79,7 @@ pub(crate) struct Hosted {
     pub(crate) origin: InstanceOrigin,
     pub(crate) generation: u64,
     /// How the instance ended, if it does not run.
-    pub(crate) exit: Exit,
+    pub(crate) exit: InstanceExit,
     /// A person stopped the instance, and may start it again.
     pub(crate) stopped_by_hand: bool,
     /// When a person last started the instance.
@@ -103,8 +103,8 @@ pub(crate) fn zone(number: usize) -> Zone {
     format!("z{number}").parse().unwrap()
 }
 
-pub(crate) fn power_is_lost() -> Exit {
-    Exit::Crash(Crash::Unseen)
+pub(crate) fn power_is_lost() -> InstanceExit {
+    InstanceExit::Crash(CrashCause::ExitStatusUnknown)
 }
 
 /// All instances, by the number of their node.

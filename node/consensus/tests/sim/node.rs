@@ -223,7 +223,7 @@ impl Node {
                 &running.proofs.certificates,
             )
             .amnesia
-            .votes
+            .lost_votes
             .is_some(),
             None => running.validator.unfitness().is_some() || running.hang.is_hung(),
         };

@@ -13,10 +13,10 @@ use axolotl_common::{
     registry_api::Heartbeat,
 };
 use axolotl_registry_core::{
-    ControlStream, Core, CoreSettings, Rules, Sent, Timings,
+    ClusterRules, ControlStream, Core, CoreSettings, SentDirectives, Timings,
     features::scaling::types::{LoadTarget, ObserverRules},
-    plan::Action,
-    stored::{Stored, StoredGenesis},
+    plan::PlanAction,
+    stored::{StoreContents, StoredGenesis},
 };
 
 use super::{
@@ -40,7 +40,7 @@ const MAX_NODES: usize = 100;
 /// Durable state.
 #[derive(Clone, Debug)]
 pub(crate) struct Store {
-    pub(crate) stored: Stored,
+    pub(crate) stored: StoreContents,
     /// A copy: it must do nothing until a quorum has met it or an operator lets it take over.
     pub(crate) copied: bool,
     /// Writes so far, as the counter outside the store has them.
@@ -58,9 +58,9 @@ impl Store {
             record: genesis_record(origin, n).sign(&chain_ref(), &authority()),
         };
         Self {
-            stored: Stored {
+            stored: StoreContents {
                 genesis: Some(genesis),
-                ..Stored::default()
+                ..StoreContents::default()
             },
             copied: false,
             writes: 0,
@@ -71,15 +71,15 @@ impl Store {
 /// Returns the settings of a registry of `n` validators.
 pub(crate) fn settings(n: usize, trust: FaultModel, fleet: Option<Fleet>) -> CoreSettings {
     CoreSettings {
-        rules: Rules {
+        rules: ClusterRules {
             max_nodes: fleet.map_or(MAX_NODES, |fleet| fleet.max_nodes),
             spare_nodes: fleet.map_or(0, |fleet| fleet.spares),
             timings: Timings {
                 heartbeat_interval: HEARTBEAT,
                 ..Timings::PRODUCTION
             },
-            trust,
-            keep_replaced: KEEP_REPLACED,
+            recovery_trust: trust,
+            replaced_data_ttl: KEEP_REPLACED,
             full_copies: Some(FULL_COPIES),
             zones: (0..fleet.map_or(0, |fleet| fleet.zones))
                 .map(zone)
@@ -90,7 +90,7 @@ pub(crate) fn settings(n: usize, trust: FaultModel, fleet: Option<Fleet>) -> Cor
                 target: Some(LoadTarget::ReadsPerSecond(READS_EACH)),
                 cool_down: COOL_DOWN,
             },
-            ..Rules::for_validators(n)
+            ..ClusterRules::for_validators(n)
         },
         genesis: GenesisTemplate::development(&Timing::default()),
         authority: authority().into(),
@@ -102,7 +102,7 @@ pub(crate) fn settings(n: usize, trust: FaultModel, fleet: Option<Fleet>) -> Cor
 #[derive(Clone, Debug)]
 pub(crate) struct Link {
     pub(crate) stream: ControlStream,
-    pub(crate) sent: Sent,
+    pub(crate) sent: SentDirectives,
     /// Start of the node.
     pub(crate) boot: u64,
     /// Arrival time of the last directive: a stream preserves the order.
@@ -131,7 +131,7 @@ pub(crate) struct Process {
     /// When the stranger last reported.
     pub(crate) visited: Option<Micros>,
     /// Remaining actions of the last plan.
-    pub(crate) actions: VecDeque<Action>,
+    pub(crate) actions: VecDeque<PlanAction>,
     /// Whether the runtime is performing an action.
     pub(crate) is_busy: bool,
     /// When the runtime last listed all instances.

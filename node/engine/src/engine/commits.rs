@@ -12,32 +12,32 @@ use parking_lot::{Mutex, MutexGuard};
 
 /// Collects the data for a node's [`CommitReport`]. Clones share the data.
 #[derive(Clone, Debug, Default)]
-pub struct CommitMeter(Arc<Mutex<Counts>>);
+pub struct CommitMeter(Arc<Mutex<CommitCounts>>);
 
 #[derive(Debug, Default)]
-struct Counts {
+struct CommitCounts {
     /// The height of the last published head.
     height: Height,
     /// The number of transactions that this process has committed.
-    transactions: u64,
+    committed_transactions: u64,
     /// When the current wait started.
     waiting_since: Option<Instant>,
     /// The longest wait since the last report.
-    longest: Option<Duration>,
+    longest_wait: Option<Duration>,
 }
 
-impl Counts {
+impl CommitCounts {
     /// Updates the longest wait with the length of the current wait so far.
     fn update_longest_wait(&mut self, now: Instant) {
         let current_wait = self
             .waiting_since
             .map(|since| now.saturating_duration_since(since));
-        self.longest = self.longest.max(current_wait);
+        self.longest_wait = self.longest_wait.max(current_wait);
     }
 }
 
 impl CommitMeter {
-    fn counts(&self) -> MutexGuard<'_, Counts> {
+    fn counts(&self) -> MutexGuard<'_, CommitCounts> {
         self.0.lock()
     }
 
@@ -54,7 +54,12 @@ impl CommitMeter {
     }
 
     /// Records a published head, and the number of transactions that it has added to the chain.
-    pub(super) fn published(&self, now: Instant, height: Height, transaction_count: usize) {
+    pub(super) fn record_published_head(
+        &self,
+        now: Instant,
+        height: Height,
+        transaction_count: usize,
+    ) {
         let mut counts = self.counts();
 
         // A new epoch publishes the same height again. That is no new block, and ends no wait.
@@ -62,7 +67,7 @@ impl CommitMeter {
             return;
         }
         counts.height = height;
-        counts.transactions += transaction_count as u64;
+        counts.committed_transactions += transaction_count as u64;
 
         // The block ends the current wait. Any transactions that are still pending start a new one.
         counts.update_longest_wait(now);
@@ -73,19 +78,19 @@ impl CommitMeter {
         // A block can arrive before its transactions reach the txpool. Report a wait of zero then,
         // because no wait at all would mean that the chain is idle.
         if transaction_count > 0 {
-            counts.longest.get_or_insert(Duration::ZERO);
+            counts.longest_wait.get_or_insert(Duration::ZERO);
         }
     }
 
     /// Returns the report for a heartbeat, and resets the longest wait for the next one.
-    pub fn take(&self, now: Instant) -> CommitReport {
+    pub fn take_report(&self, now: Instant) -> CommitReport {
         let mut counts = self.counts();
         counts.update_longest_wait(now);
 
         let to_millis = |wait: Duration| u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
         CommitReport {
-            transactions: counts.transactions,
-            longest_wait_ms: counts.longest.take().map(to_millis),
+            transactions: counts.committed_transactions,
+            longest_wait_ms: counts.longest_wait.take().map(to_millis),
         }
     }
 }

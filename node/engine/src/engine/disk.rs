@@ -15,7 +15,7 @@ use axolotl_storage::{
     data_dir::{CONFLICT_RECORD, DataDirError},
 };
 
-use super::{EngineError, next_start};
+use super::{EngineError, next_height_start};
 
 /// Name of the file in the data directory that holds the [`Amnesia`]. It exists only while the
 /// consensus log is known to have lost something.
@@ -27,11 +27,11 @@ pub struct PreviousRun {
     /// What the files in the data directory hold.
     pub evidence: DiskEvidence,
     /// Why this volume must never vote again.
-    pub unfit: Option<Unfitness>,
+    pub volume_unfitness: Option<Unfitness>,
     /// The registry's proofs of the frontier, not yet verified.
-    pub proofs: FrontierProofs,
+    pub frontier_proofs: FrontierProofs,
     /// Whether the registry forbids this node to vote, because its disk seems to be an old copy.
-    pub is_held: bool,
+    pub is_held_as_old_copy: bool,
 }
 
 impl PreviousRun {
@@ -87,9 +87,9 @@ impl PreviousRun {
         };
         Ok(Self {
             evidence,
-            unfit: volume_unfitness,
-            proofs: FrontierProofs::default(),
-            is_held: false,
+            volume_unfitness,
+            frontier_proofs: FrontierProofs::default(),
+            is_held_as_old_copy: false,
         })
     }
 
@@ -97,9 +97,9 @@ impl PreviousRun {
     pub fn decide(&self, chain: &Chain) -> StartupDecision {
         let mut decision = StartupDecision::decide(
             &chain.spec().chain,
-            &next_start(chain),
+            &next_height_start(chain),
             &self.evidence,
-            &self.proofs.certificates,
+            &self.frontier_proofs.certificates,
         );
 
         // If the head's block is lost, wait until it is repaired. Without the head's certificate,
@@ -161,7 +161,7 @@ fn activated_records(
 /// # Errors
 /// If the disk fails.
 pub fn repair_from_log(chain: &Chain, consensus_dir: &Path) -> Result<(), StorageError> {
-    let damaged_heights = chain.repairs().damaged().borrow().clone();
+    let damaged_heights = chain.repairs().subscribe_damaged().borrow().clone();
     let lowest_executable = chain.oldest_state().next();
     let Some(&first_repairable) = damaged_heights.range(lowest_executable..).next() else {
         return Ok(());
@@ -190,7 +190,7 @@ pub fn repair_from_log(chain: &Chain, consensus_dir: &Path) -> Result<(), Storag
         else {
             continue;
         };
-        let Some(replacement) = chain.repairs().with_receipts(bytes.into(), proof) else {
+        let Some(replacement) = chain.repairs().recreate_receipts(bytes.into(), proof) else {
             continue;
         };
 
@@ -234,7 +234,7 @@ fn validators_of_height(
 }
 
 /// Durably stores what the consensus log has lost, or removes the file if nothing is lost any more.
-pub(super) fn remember(data_dir: &DataDir, amnesia: Amnesia) -> Result<(), DataDirError> {
+pub(super) fn persist_amnesia(data_dir: &DataDir, amnesia: Amnesia) -> Result<(), DataDirError> {
     if amnesia == Amnesia::default() {
         tracing::info!(
             "no validator holds a vote of this node that its log lacks; it is fit to vote again"

@@ -31,13 +31,13 @@ pub enum EngineError {
     Promises(#[from] PromiseError),
     /// A small file in the data directory cannot be read or written.
     #[error(transparent)]
-    Data(#[from] DataDirError),
+    DataDir(#[from] DataDirError),
     /// The consensus log cannot be read or written.
     #[error("consensus log: {0}")]
     Log(#[from] LogError),
     /// A record of the consensus log cannot be decoded.
     #[error("the consensus log cannot be read: {0}")]
-    Record(#[from] DecodeError),
+    UndecodableLogRecord(#[from] DecodeError),
     /// Consensus cannot continue.
     #[error(transparent)]
     Consensus(#[from] FatalError),
@@ -49,12 +49,12 @@ pub enum EngineError {
     Conflict(ChainConflict),
     /// This node built a block that it would not accept.
     #[error("a locally built block is invalid: {0}")]
-    OwnBlock(ExecutionError),
+    InvalidOwnBlock(ExecutionError),
     /// Votes decided a block at a height where the chain holds another block, or none.
     #[error(
         "block {block} was decided at height {height}, where the chain has a different block or none"
     )]
-    OtherBlock {
+    DecidedBlockNotInChain {
         /// Hash of the decided block.
         block: Hash,
         /// Height of the decided block.
@@ -62,7 +62,7 @@ pub enum EngineError {
     },
     /// The bytes of a decided block do not have the hash that was voted for.
     #[error("decided {decided} but executed {executed}")]
-    OtherHash {
+    DecidedHashMismatch {
         /// Hash in the votes.
         decided: Hash,
         /// Hash of the executed block.
@@ -70,7 +70,7 @@ pub enum EngineError {
     },
     /// A decided block cannot be executed.
     #[error("the decided block {block} cannot be executed: {why}")]
-    Decided {
+    DecidedBlockNotExecutable {
         /// Hash of the block.
         block: Hash,
         /// Why the execution failed.
@@ -81,7 +81,7 @@ pub enum EngineError {
     Interrupted,
     /// A thread did not start.
     #[error("the {name} thread did not start: {source}")]
-    Thread {
+    ThreadNotStarted {
         /// Name of the thread.
         name: &'static str,
         /// The operating system's error.
@@ -89,7 +89,7 @@ pub enum EngineError {
     },
     /// A task of the agent panicked.
     #[error("engine task: {0}")]
-    Task(#[from] tokio::task::JoinError),
+    TaskPanicked(#[from] tokio::task::JoinError),
     /// The worker thread has ended.
     #[error("the worker thread exited")]
     WorkerEnded,
@@ -100,12 +100,12 @@ pub enum EngineError {
 pub enum ChainConflict {
     /// This node's blocks contradict an epoch record.
     #[error(transparent)]
-    Blocks(#[from] Conflict),
+    BlocksContradictRecord(#[from] Conflict),
     /// The same validators have also finalised another block at one of this node's heights.
     #[error(
         "the registry or its archive holds a certificate for block {block} at height {height}, where this node has another: the chain has forked"
     )]
-    Certified {
+    OtherBlockCertified {
         /// Hash of the other block.
         block: Hash,
         /// Height of both blocks.
@@ -116,7 +116,7 @@ pub enum ChainConflict {
         "block {block} of height {height} was decided by epoch {decided_by}, but a record has put epoch \
          {in_force} into force there: one of the two is a fork"
     )]
-    Epochs {
+    DecidedByEndedEpoch {
         /// Hash of the block.
         block: Hash,
         /// Height of the block.

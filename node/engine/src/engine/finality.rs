@@ -20,13 +20,13 @@ const MAX_BLOCKS: usize = 1_024;
 pub struct FinalityTimes(Arc<Mutex<VecDeque<(Instant, Duration)>>>);
 
 impl FinalityTimes {
-    fn times(&self) -> MutexGuard<'_, VecDeque<(Instant, Duration)>> {
+    fn samples(&self) -> MutexGuard<'_, VecDeque<(Instant, Duration)>> {
         self.0.lock()
     }
 
     /// Records a block that was committed at `now`, `duration` after its proposal.
     pub(super) fn add(&self, now: Instant, duration: Duration) {
-        let mut samples = self.times();
+        let mut samples = self.samples();
         if samples.len() >= MAX_BLOCKS {
             samples.pop_front();
         }
@@ -36,7 +36,7 @@ impl FinalityTimes {
     /// Returns the median and the 99th percentile, or `None` if the last minute had no block.
     pub fn summary(&self, now: Instant) -> Option<Finality> {
         let mut durations: Vec<Duration> = {
-            let mut samples = self.times();
+            let mut samples = self.samples();
             samples
                 .retain(|(committed_at, _)| now.saturating_duration_since(*committed_at) < WINDOW);
             samples.iter().map(|(_, duration)| *duration).collect()

@@ -37,7 +37,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct HeavyBlock {
     pub(super) height: Height,
     pub(super) timestamp: u64,
-    pub(super) transaction: B256,
+    pub(super) transaction_hash: B256,
 }
 
 /// A validator's message about heavy transactions.
@@ -56,7 +56,7 @@ impl HeavyNotice {
             Self::Block(block) => {
                 let height = block.height.0.to_le_bytes();
                 let timestamp = block.timestamp.to_le_bytes();
-                let body = [&height[..], &timestamp, &block.transaction.0].concat();
+                let body = [&height[..], &timestamp, &block.transaction_hash.0].concat();
                 (TAG_BLOCK, body)
             }
             Self::SetAside(hashes) => {
@@ -77,7 +77,7 @@ impl HeavyNotice {
                 Some(Self::Block(HeavyBlock {
                     height: Height(u64::from_le_bytes(*height)),
                     timestamp: u64::from_le_bytes(*timestamp),
-                    transaction: hash.try_into().ok()?,
+                    transaction_hash: hash.try_into().ok()?,
                 }))
             }
             TAG_SET_ASIDE => {
@@ -97,11 +97,11 @@ impl HeavyNotice {
 pub(super) struct HeavyNotices {
     /// The announced blocks, which are kept until this node reaches their height. An announcement
     /// arrives early if the leader commits the parent block before this node does.
-    blocks: BTreeMap<PublicKey, HeavyBlock>,
-    set_aside: BTreeMap<PublicKey, BTreeSet<B256>>,
+    announced_blocks: BTreeMap<PublicKey, HeavyBlock>,
+    set_aside_by_validator: BTreeMap<PublicKey, BTreeSet<B256>>,
     /// When this node's own notice was last due, and how many transactions it had set aside by
     /// then.
-    sent: (Now, u64),
+    last_own_notice: (Now, u64),
 }
 
 impl HeavyNotices {
@@ -122,20 +122,21 @@ impl HeavyNotices {
 
         match notice {
             HeavyNotice::Block(block) => {
-                self.blocks.retain(|author, _| validators.contains(author));
-                self.blocks.insert(from, block);
+                self.announced_blocks
+                    .retain(|author, _| validators.contains(author));
+                self.announced_blocks.insert(from, block);
             }
             HeavyNotice::SetAside(hashes) => {
                 // Forget the notices of former validators. Also forget the sender's previous one,
                 // or the sender would be counted twice.
-                self.set_aside
+                self.set_aside_by_validator
                     .retain(|author, _| validators.contains(author) && *author != from);
 
                 // A single validator must never be able to drop a transaction, even if f is zero.
                 let required_validators = validators.blocking_minority().max(2);
                 for hash in hashes.iter().filter(|hash| txpool.contains(hash)) {
                     let other_validators = self
-                        .set_aside
+                        .set_aside_by_validator
                         .values()
                         .filter(|other_hashes| other_hashes.contains(hash))
                         .count();
@@ -144,29 +145,29 @@ impl HeavyNotices {
                     }
                 }
 
-                self.set_aside.insert(from, hashes);
+                self.set_aside_by_validator.insert(from, hashes);
             }
         }
     }
 
     /// Removes and returns the block that `leader` has announced, if it is for `height`.
     pub(super) fn take_block(&mut self, leader: &PublicKey, height: Height) -> Option<HeavyBlock> {
-        let announced = self.blocks.get(leader)?;
+        let announced = self.announced_blocks.get(leader)?;
         if announced.height != height {
             return None;
         }
-        self.blocks.remove(leader)
+        self.announced_blocks.remove(leader)
     }
 
     /// Returns the notice of the transactions that this node has set aside, if there are new ones
     /// or it is time to repeat them. The notice then counts as sent.
-    pub(super) fn due(&mut self, now: Now, txpool: &TxPool) -> Option<HeavyNotice> {
+    pub(super) fn own_notice_if_due(&mut self, now: Now, txpool: &TxPool) -> Option<HeavyNotice> {
         let set_aside_count = txpool.counters().set_aside.get();
-        let (last_sent_at, count_when_sent) = self.sent;
+        let (last_sent_at, count_when_sent) = self.last_own_notice;
         if set_aside_count == count_when_sent && now < last_sent_at + REPEAT_INTERVAL {
             return None;
         }
-        self.sent = (now, set_aside_count);
+        self.last_own_notice = (now, set_aside_count);
 
         let hashes = BTreeSet::from_iter(txpool.last_set_aside(MAX_SET_ASIDE_HASHES));
         (!hashes.is_empty()).then_some(HeavyNotice::SetAside(hashes))

@@ -20,12 +20,12 @@ struct JobLabel {
 /// observations.
 #[derive(Clone, Debug)]
 pub struct EngineMetrics {
-    jobs: Family<JobLabel, Histogram, fn() -> Histogram>,
-    execution: Histogram,
-    roots: Histogram,
-    publication: Histogram,
-    late_rounds: Counter,
-    future_proposals: Counter,
+    job_durations: Family<JobLabel, Histogram, fn() -> Histogram>,
+    execution_durations: Histogram,
+    root_durations: Histogram,
+    publish_durations: Histogram,
+    extra_rounds: Counter,
+    proposals_ahead_of_clock: Counter,
     finality: FinalityTimes,
     commits: CommitMeter,
     spans: Spans,
@@ -38,12 +38,12 @@ fn duration_histogram() -> Histogram {
 impl Default for EngineMetrics {
     fn default() -> Self {
         Self {
-            jobs: Family::new_with_constructor(duration_histogram),
-            execution: duration_histogram(),
-            roots: duration_histogram(),
-            publication: duration_histogram(),
-            late_rounds: Counter::default(),
-            future_proposals: Counter::default(),
+            job_durations: Family::new_with_constructor(duration_histogram),
+            execution_durations: duration_histogram(),
+            root_durations: duration_histogram(),
+            publish_durations: duration_histogram(),
+            extra_rounds: Counter::default(),
+            proposals_ahead_of_clock: Counter::default(),
             finality: FinalityTimes::default(),
             commits: CommitMeter::default(),
             spans: Spans::default(),
@@ -53,7 +53,7 @@ impl Default for EngineMetrics {
 
 impl EngineMetrics {
     /// Makes the engine record in `spans` when transactions are executed and committed.
-    pub fn traced_by(self, spans: Spans) -> Self {
+    pub fn with_spans(self, spans: Spans) -> Self {
         Self { spans, ..self }
     }
 
@@ -63,29 +63,29 @@ impl EngineMetrics {
     }
 
     /// Records how long a job of the worker took.
-    pub(super) fn job(&self, job: &'static str, duration: Duration) {
-        let histogram = self.jobs.get_or_create(&JobLabel { job });
+    pub(super) fn record_job(&self, job: &'static str, duration: Duration) {
+        let histogram = self.job_durations.get_or_create(&JobLabel { job });
         histogram.observe(duration.as_secs_f64());
     }
 
     /// Records how long the execution of another node's block took.
-    pub(super) fn executed(&self, duration: Duration) {
-        self.execution.observe(duration.as_secs_f64());
+    pub(super) fn record_execution(&self, duration: Duration) {
+        self.execution_durations.observe(duration.as_secs_f64());
     }
 
     /// Records how long the roots of a block that this node built took to compute.
-    pub(super) fn computed_roots(&self, duration: Duration) {
-        self.roots.observe(duration.as_secs_f64());
+    pub(super) fn record_roots(&self, duration: Duration) {
+        self.root_durations.observe(duration.as_secs_f64());
     }
 
     /// Records how long it took to sync blocks to disk and make them visible.
-    pub(super) fn published(&self, duration: Duration) {
-        self.publication.observe(duration.as_secs_f64());
+    pub(super) fn record_publication(&self, duration: Duration) {
+        self.publish_durations.observe(duration.as_secs_f64());
     }
 
     /// Records the commit of a block that this process started to build or execute at
     /// `proposed_at`.
-    pub(super) fn committed(&self, proposed_at: Instant) {
+    pub(super) fn record_commit(&self, proposed_at: Instant) {
         let now = Instant::now();
         let duration = now.saturating_duration_since(proposed_at);
         self.finality.add(now, duration);
@@ -102,13 +102,13 @@ impl EngineMetrics {
     }
 
     /// Counts the rounds that a decided block needed beyond the first, which is round 0.
-    pub(super) fn decided_in(&self, round: u32) {
-        self.late_rounds.inc_by(round.into());
+    pub(super) fn record_deciding_round(&self, round: u32) {
+        self.extra_rounds.inc_by(round.into());
     }
 
     /// Counts a proposal whose timestamp was too far ahead of this node's clock.
-    pub(super) fn proposal_ahead_of_clock(&self) {
-        self.future_proposals.inc();
+    pub(super) fn record_proposal_ahead_of_clock(&self) {
+        self.proposals_ahead_of_clock.inc();
     }
 
     /// Declares and registers the metrics.
@@ -117,37 +117,37 @@ impl EngineMetrics {
             "axolotl_chain_job_seconds",
             &["job"],
             "Duration of chain writer jobs: build, preview, check, commit, apply (blocks from sync), activate, stage",
-            self.jobs.clone(),
+            self.job_durations.clone(),
         );
         catalog.histogram(
             "axolotl_chain_execution_seconds",
             &[],
             "Duration of executing a block built by another node, including the state root",
-            self.execution.clone(),
+            self.execution_durations.clone(),
         );
         catalog.histogram(
             "axolotl_chain_roots_seconds",
             &[],
             "Duration of computing the roots of a block built by this node",
-            self.roots.clone(),
+            self.root_durations.clone(),
         );
         catalog.histogram(
             "axolotl_chain_sync_to_disk_seconds",
             &[],
             "Duration of syncing decided blocks to disk and making them visible",
-            self.publication.clone(),
+            self.publish_durations.clone(),
         );
         catalog.counter(
             "axolotl_consensus_late_rounds_total",
             &[],
             "Extra rounds needed to decide blocks",
-            self.late_rounds.clone(),
+            self.extra_rounds.clone(),
         );
         catalog.counter(
             "axolotl_consensus_future_proposals_total",
             &[],
             "Proposals whose timestamp was more than 15 s ahead of this node's clock",
-            self.future_proposals.clone(),
+            self.proposals_ahead_of_clock.clone(),
         );
     }
 }

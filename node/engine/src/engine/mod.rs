@@ -37,7 +37,7 @@ mod promises;
 #[doc(hidden)]
 pub mod record_gossip;
 mod runner;
-mod status_book;
+mod status_facts;
 mod tasks;
 mod timers;
 mod worker;
@@ -50,7 +50,7 @@ use std::{
 };
 
 use alloy_primitives::Bytes;
-use axolotl_chain::{Chain, StateCopy};
+use axolotl_chain::{Chain, StateSyncDownload};
 use axolotl_common::Mandate;
 use axolotl_common::{
     Approval, Epoch, Evidence, FrontierProofs, Hash, Height, KeyPair, PublicKey, Round,
@@ -78,14 +78,14 @@ pub use self::disk::{PreviousRun, repair_from_log};
 pub use self::error::{ChainConflict, EngineError, ExecutionRefusal};
 pub use self::finality::FinalityTimes;
 pub use self::metrics::EngineMetrics;
-pub use self::status_book::{Arrival, Arrivals, StatusBook, StatusFacts};
+pub use self::status_facts::{SharedStatusFacts, StatusFacts, VoteArrival, VoteArrivals};
 pub(crate) use self::worker::{base_fee_above, sender_state};
 use self::{
     runner::Runner,
-    worker::{JOB_QUEUE, Job, Worker},
+    worker::{JOB_QUEUE_CAPACITY, Job, Worker},
 };
 use crate::{
-    inbox_budget::{Charge, InboxBudget},
+    inbox_budget::{InboxBudget, InboxReservation},
     sync::{ApplyError, ApplyFault},
 };
 
@@ -103,7 +103,7 @@ const MAX_INBOX_BYTES: usize = MAX_QUEUED_CONSENSUS_BYTES;
 const INTRODUCTION_QUEUE_CAPACITY: usize = 4;
 /// Limit on the worker's outputs that wait for the runner. It exceeds what the jobs in progress can
 /// produce, so that runner and worker never block on each other's full queue.
-const DONE_QUEUE: usize = 4 * JOB_QUEUE;
+const WORKER_OUTPUT_QUEUE_CAPACITY: usize = 4 * JOB_QUEUE_CAPACITY;
 
 /// Time limit for answering a directive about a recovery. After it, the registry sends the
 /// directive again.
@@ -117,7 +117,7 @@ const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 pub const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A registry's request to be obeyed: the fields of a [`Directive::Meet`], and a reply channel.
-struct Introduction {
+struct RegistryIntroduction {
     starts: Vec<RegistryStart>,
     take_over: bool,
     reply: oneshot::Sender<DirectiveAnswer>,
@@ -131,25 +131,25 @@ enum Inbound {
         bytes: Bytes,
         token: MessageToken,
         /// Counts the bytes against the inbox's budget until the message is dropped.
-        _charge: Charge,
+        _charge: InboxReservation,
     },
     /// What a peer's status reports about this node: the highest vote by this node that the peer
     /// holds, and this node's signed note that it has sealed an epoch.
     HighestVote {
-        testimony: Box<AmnesiaAnswer>,
+        answer: Box<AmnesiaAnswer>,
         seal: Option<SealNote>,
     },
     /// The registry's proofs of the frontier, not yet verified.
-    Proofs(FrontierProofs),
+    FrontierProofs(FrontierProofs),
     /// The registry no longer forbids this validator to vote as a suspected old copy of its disk.
-    Released,
+    HoldReleased,
     /// A directive about a recovery or an epoch record.
-    Ordered {
-        order: Box<Directive>,
+    Directive {
+        directive: Box<Directive>,
         reply: oneshot::Sender<DirectiveAnswer>,
     },
     /// A peer asks for a block that is not final, but that this node may have locked or staged.
-    LockedWanted {
+    LockedBlockRequest {
         block: Hash,
         reply: oneshot::Sender<Option<Bytes>>,
     },
@@ -159,22 +159,22 @@ enum Inbound {
         bytes: Bytes,
         token: MessageToken,
         /// Counts the bytes against the inbox's budget until the message is dropped.
-        _charge: Charge,
+        _charge: InboxReservation,
     },
     /// A peer has connected, and may lack the pending epoch record or the one in force.
-    Connected(PublicKey),
+    PeerConnected(PublicKey),
     /// The last connection to a peer has closed.
-    Disconnected(PublicKey),
+    PeerDisconnected(PublicKey),
     /// New approvals of a planned record that is not yet in a block.
     Approvals {
-        record: Hash,
+        record_hash: Hash,
         approvals: Vec<Approval>,
     },
     /// This node is about to stop.
-    Leave {
+    PrepareToStop {
         /// The runner drops this sender once the node is not the leader, or cannot name a
         /// successor.
-        done: oneshot::Sender<()>,
+        handover_done: oneshot::Sender<()>,
     },
 }
 
@@ -191,51 +191,51 @@ pub struct EngineStatus {
     pub is_validator: bool,
     /// Whether this node votes in the epoch. For that it must be a member, run on the volume that
     /// the epoch record names, and have passed the amnesia check.
-    pub voting: bool,
+    pub is_voting: bool,
     /// The height that the chain must reach before consensus starts, because this node once had
     /// that block. `None` once consensus has started.
-    pub regains: Option<Height>,
+    pub height_to_regain: Option<Height>,
     /// The height of a block that this node once had, because it signed a vote for the next height
     /// that its log has lost.
-    pub forgotten: Option<Height>,
+    pub height_proved_by_lost_vote: Option<Height>,
     /// Whether the registry forbids this node to vote, because its disk seems to be an old copy.
-    pub is_held: bool,
+    pub is_held_as_old_copy: bool,
     /// The epoch of the newest planned record that is not yet in a block.
-    pub pending: Option<Epoch>,
+    pub newest_pending_epoch: Option<Epoch>,
     /// All planned records that are not yet in a block.
-    pub changes: Vec<WaitingChange>,
+    pub pending_records: Vec<PendingRecordStatus>,
     /// Why this node must not vote from this volume.
-    pub unfit: Option<Unfitness>,
+    pub unfitness: Option<Unfitness>,
     /// The highest epoch that this node has sealed. All earlier epochs are sealed too.
-    pub sealed: Option<Epoch>,
+    pub sealed_epoch: Option<Epoch>,
     /// The validators, or the authority, that this process has seen equivocate. Holds at most
     /// [`MAX_MEMBERS`] keys.
-    pub misbehaving: BTreeSet<PublicKey>,
+    pub equivocators: BTreeSet<PublicKey>,
     /// The first evidence against each validator that has equivocated. The authority has no entry.
     pub evidence: BTreeMap<PublicKey, Evidence>,
     /// The proposals that this process could not vote for, by proposer. Holds at most
     /// [`MAX_MEMBERS`] keys.
-    pub faults: BTreeMap<PublicKey, ProposalFaults>,
+    pub proposal_faults: BTreeMap<PublicKey, ProposalFaults>,
     /// The number of rounds that this process saw end without a decision, by proposer. Holds at
     /// most [`MAX_MEMBERS`] keys.
     pub missed_rounds: BTreeMap<PublicKey, u64>,
     /// The length to which slow executions have extended the timeouts of this height, or zero.
-    pub stretch: Duration,
+    pub extended_timeout: Duration,
     /// Since when there has been work that no block has included.
-    pub work_since: Option<Instant>,
+    pub work_pending_since: Option<Instant>,
     /// When this process last saw votes decide a block.
-    pub last_decided: Option<Instant>,
+    pub last_decided_at: Option<Instant>,
     /// Whether the amnesia check is waiting for peers to report this node's votes.
-    pub asks_for_votes: bool,
+    pub awaits_amnesia_check: bool,
 }
 
 /// A planned epoch record that is not yet in a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WaitingChange {
+pub struct PendingRecordStatus {
     /// The record.
     pub signed: Arc<SignedRecord>,
     /// Why this node would not yet vote for a block with the record.
-    pub fault: Option<SeatFault>,
+    pub seat_fault: Option<SeatFault>,
 }
 
 /// Counts the proposals of one validator that this process could not vote for.
@@ -252,7 +252,7 @@ pub struct ProposalFaults {
 impl EngineStatus {
     /// Returns the proposal faults in the form that the node's status and heartbeat report.
     pub fn fault_reports(&self) -> Vec<ProposalFaultReport> {
-        self.faults
+        self.proposal_faults
             .iter()
             .map(|(validator, faults)| ProposalFaultReport {
                 validator: *validator,
@@ -263,19 +263,21 @@ impl EngineStatus {
             .collect()
     }
 
-    fn note_missed_round(&mut self, proposer: PublicKey) {
+    fn count_missed_round(&mut self, proposer: PublicKey) {
         let has_entry = self.missed_rounds.contains_key(&proposer);
         if has_entry || self.missed_rounds.len() < MAX_MEMBERS {
             *self.missed_rounds.entry(proposer).or_default() += 1;
         }
     }
 
-    fn note_fault(&mut self, proposer: PublicKey, fault: ProposalFault) {
-        if self.faults.len() >= MAX_MEMBERS && !self.faults.contains_key(&proposer) {
+    fn count_proposal_fault(&mut self, proposer: PublicKey, fault: ProposalFault) {
+        if self.proposal_faults.len() >= MAX_MEMBERS
+            && !self.proposal_faults.contains_key(&proposer)
+        {
             return;
         }
 
-        let faults = self.faults.entry(proposer).or_default();
+        let faults = self.proposal_faults.entry(proposer).or_default();
         match fault {
             ProposalFault::Invalid => faults.invalid += 1,
             ProposalFault::NotInTime => faults.not_in_time += 1,
@@ -295,7 +297,7 @@ pub struct EngineParts {
     /// The consensus log.
     pub log: ConsensusLog,
     /// What the previous run of this node left on disk.
-    pub previous: PreviousRun,
+    pub previous_run: PreviousRun,
     /// The ID of this node's data directory.
     pub volume: VolumeId,
     /// The network.
@@ -303,9 +305,9 @@ pub struct EngineParts {
     /// How often the data directory has been started.
     pub incarnation: u64,
     /// The data that the network reports to peers, which the engine keeps up to date.
-    pub book: StatusBook,
+    pub status_facts: SharedStatusFacts,
     /// The data directory, which stores the promises made in a recovery.
-    pub data: Arc<DataDir>,
+    pub data_dir: Arc<DataDir>,
     /// The authority whose directives the node has obeyed.
     pub mandate: watch::Receiver<Mandate>,
     /// The metrics, which the caller registers.
@@ -316,15 +318,15 @@ pub struct EngineParts {
 #[derive(Clone)]
 pub struct Engine {
     inbox: mpsc::Sender<Inbound>,
-    introductions: mpsc::Sender<Introduction>,
-    budget: InboxBudget,
+    introductions: mpsc::Sender<RegistryIntroduction>,
+    inbox_budget: InboxBudget,
     jobs: mpsc::Sender<Job>,
     chain: Chain,
-    book: StatusBook,
+    status_facts: SharedStatusFacts,
     status: watch::Receiver<EngineStatus>,
-    behind: watch::Receiver<Height>,
+    height_seen_ahead: watch::Receiver<Height>,
     /// The runtime of the runner's thread, once that thread has started.
-    thread: Arc<SetOnce<Handle>>,
+    runner_runtime: Arc<SetOnce<Handle>>,
 }
 
 impl Engine {
@@ -341,23 +343,23 @@ impl Engine {
     ) -> Result<(Self, oneshot::Receiver<Result<(), EngineError>>), EngineError> {
         let (inbox_sender, inbox) = mpsc::channel(INBOX_CAPACITY);
         let (introduction_sender, introductions) = mpsc::channel(INTRODUCTION_QUEUE_CAPACITY);
-        let (job_sender, jobs) = mpsc::channel(JOB_QUEUE);
-        let (output_sender, worker_outputs) = mpsc::channel(DONE_QUEUE);
+        let (job_sender, jobs) = mpsc::channel(JOB_QUEUE_CAPACITY);
+        let (output_sender, worker_outputs) = mpsc::channel(WORKER_OUTPUT_QUEUE_CAPACITY);
         let (outcome_sender, outcome_receiver) = oneshot::channel();
 
         let chain = parts.chain.clone();
-        let status_facts = Arc::clone(&parts.book);
+        let status_facts = Arc::clone(&parts.status_facts);
         let worker = Worker::new(
             parts.chain.clone(),
             parts.txpool.clone(),
             parts.key.public(),
             output_sender,
         )
-        .measured_by(parts.metrics.clone());
+        .with_metrics(parts.metrics.clone());
 
-        let previous_run = parts.previous.clone();
+        let previous_run = parts.previous_run.clone();
         let (runner, status) = Runner::new(parts, job_sender.clone())?;
-        let height_seen_ahead = runner.behind.subscribe();
+        let height_seen_ahead = runner.height_seen_ahead.subscribe();
 
         spawn_thread("worker", move || worker.run(jobs))?;
 
@@ -378,7 +380,7 @@ impl Engine {
                         shutdown,
                     ))
                 }
-                Err(source) => Err(EngineError::Thread {
+                Err(source) => Err(EngineError::ThreadNotStarted {
                     name: "engine",
                     source,
                 }),
@@ -391,13 +393,13 @@ impl Engine {
         let engine = Self {
             inbox: inbox_sender,
             introductions: introduction_sender,
-            budget: InboxBudget::new(MAX_INBOX_BYTES),
+            inbox_budget: InboxBudget::new(MAX_INBOX_BYTES),
             jobs: job_sender,
             chain,
-            book: status_facts,
+            status_facts,
             status,
-            behind: height_seen_ahead,
-            thread: runner_runtime,
+            height_seen_ahead,
+            runner_runtime,
         };
         Ok((engine, outcome_receiver))
     }
@@ -406,18 +408,18 @@ impl Engine {
     /// is blocked on a lock or a disk, so a caller can detect a hang with a timeout.
     pub async fn ping(&self) {
         // The task fails only if the engine has stopped, and then the process ends anyway.
-        let _ = self.thread.wait().await.spawn(async {}).await;
+        let _ = self.runner_runtime.wait().await.spawn(async {}).await;
     }
 
     /// Records whether the task that watches this engine from outside considers it hung.
     pub fn set_hung(&self, is_hung: bool) {
-        self.book.lock().hung = is_hung;
+        self.status_facts.lock().is_hung = is_hung;
     }
 
     /// Returns the value last passed to [`Self::set_hung`]. While the engine is hung,
     /// [`Self::status`] is stale.
     pub fn is_hung(&self) -> bool {
-        self.book.lock().hung
+        self.status_facts.lock().is_hung
     }
 
     /// Queues a consensus message from a peer.
@@ -443,25 +445,29 @@ impl Engine {
     }
 
     /// Reserves a slot and memory in the inbox for a peer's message.
-    fn reserve_inbox_room(&self, bytes: &[u8]) -> Option<(mpsc::Permit<'_, Inbound>, Charge)> {
+    fn reserve_inbox_room(
+        &self,
+        bytes: &[u8],
+    ) -> Option<(mpsc::Permit<'_, Inbound>, InboxReservation)> {
         let permit = self.inbox.try_reserve().ok();
-        let charge = self.budget.charge(bytes.len());
+        let charge = self.inbox_budget.reserve(bytes.len());
         permit.zip(charge)
     }
 
     /// Queues a peer's report of this node's highest vote and seal, if the report can matter to the
     /// runner. A full inbox drops the report, which is harmless because peers repeat their status.
-    pub fn highest_vote_seen(&self, answer: AmnesiaAnswer, seal: Option<SealNote>) {
+    pub fn deliver_highest_vote(&self, answer: AmnesiaAnswer, seal: Option<SealNote>) {
         let is_relevant = {
             let status = self.status.borrow();
             let may_reveal_lost_vote = status.is_validator && answer.highest_vote.is_some();
-            let may_reveal_lost_seal = seal.is_some_and(|seal| status.sealed < Some(seal.epoch));
-            status.asks_for_votes || may_reveal_lost_vote || may_reveal_lost_seal
+            let may_reveal_lost_seal =
+                seal.is_some_and(|seal| status.sealed_epoch < Some(seal.epoch));
+            status.awaits_amnesia_check || may_reveal_lost_vote || may_reveal_lost_seal
         };
 
         if is_relevant {
             let report = Inbound::HighestVote {
-                testimony: Box::new(answer),
+                answer: Box::new(answer),
                 seal,
             };
             drop(self.inbox.try_send(report));
@@ -470,23 +476,23 @@ impl Engine {
 
     /// Queues the registry's proofs of the frontier, which may expose this node's disk as an old
     /// copy. A full inbox drops the proofs, but the answer to every heartbeat repeats them.
-    pub fn proofs_seen(&self, proofs: FrontierProofs) {
+    pub fn deliver_frontier_proofs(&self, proofs: FrontierProofs) {
         if !proofs.is_empty() {
-            drop(self.inbox.try_send(Inbound::Proofs(proofs)));
+            drop(self.inbox.try_send(Inbound::FrontierProofs(proofs)));
         }
     }
 
     /// Lets this validator vote again, if it started under the registry's hold as a suspected old
     /// copy.
-    pub fn release(&self) {
-        if self.status.borrow().is_held {
-            drop(self.inbox.try_send(Inbound::Released));
+    pub fn release_hold(&self) {
+        if self.status.borrow().is_held_as_old_copy {
+            drop(self.inbox.try_send(Inbound::HoldReleased));
         }
     }
 
     /// Executes a directive about a recovery, or accepts an epoch record. A planned record then
     /// waits to be included in a block, and any other record is put into force at once.
-    pub async fn obey(&self, directive: Directive) -> DirectiveAnswer {
+    pub async fn execute_directive(&self, directive: Directive) -> DirectiveAnswer {
         let is_planned_record = match &directive {
             Directive::EpochRecord { record } => !record.record.kind.takes_effect_between_blocks(),
             _ => false,
@@ -504,7 +510,7 @@ impl Engine {
         let (reply, answer) = oneshot::channel();
         let is_queued = match directive {
             Directive::Meet { starts, take_over } => {
-                let introduction = Introduction {
+                let introduction = RegistryIntroduction {
                     starts,
                     take_over,
                     reply,
@@ -512,8 +518,8 @@ impl Engine {
                 self.introductions.try_send(introduction).is_ok()
             }
             directive => {
-                let inbound = Inbound::Ordered {
-                    order: Box::new(directive),
+                let inbound = Inbound::Directive {
+                    directive: Box::new(directive),
                     reply,
                 };
                 self.inbox.try_send(inbound).is_ok()
@@ -534,7 +540,7 @@ impl Engine {
     /// is not final.
     pub async fn locked_block(&self, block: Hash) -> Option<Bytes> {
         let (reply, answer) = oneshot::channel();
-        let request = Inbound::LockedWanted { block, reply };
+        let request = Inbound::LockedBlockRequest { block, reply };
         self.inbox.try_send(request).ok()?;
         answer.await.ok()?
     }
@@ -566,11 +572,11 @@ impl Engine {
     ///
     /// Anybody may send approvals, so they are verified on the caller's thread. Only valid new ones
     /// reach the inbox, where a flood would delay votes.
-    pub fn approve(&self, record_hash: Hash, offered: &[Approval]) -> bool {
+    pub fn add_approvals(&self, record_hash: Hash, offered: &[Approval]) -> bool {
         let spec = self.chain.spec();
         let head = self.chain.head();
 
-        let pending_records = self.status.borrow().changes.clone();
+        let pending_records = self.status.borrow().pending_records.clone();
         let approved_record = pending_records
             .iter()
             .map(|pending| &pending.signed)
@@ -587,7 +593,7 @@ impl Engine {
         }
 
         let inbound = Inbound::Approvals {
-            record: record_hash,
+            record_hash,
             approvals,
         };
         self.inbox.try_send(inbound).is_ok()
@@ -598,9 +604,7 @@ impl Engine {
     /// [`HANDOVER_TIMEOUT`] at the latest.
     pub async fn hand_over(&self) {
         let (handover_done, handover) = oneshot::channel();
-        let request = Inbound::Leave {
-            done: handover_done,
-        };
+        let request = Inbound::PrepareToStop { handover_done };
         if self.inbox.try_send(request).is_err() {
             return;
         }
@@ -616,16 +620,16 @@ impl Engine {
     /// Reports a newly connected peer, which may lack the pending epoch record or the one in force.
     /// If the inbox is full, the peer gets the record when this node next repeats it.
     pub fn peer_connected(&self, peer: PublicKey) {
-        let has_pending_record = self.status.borrow().pending.is_some();
+        let has_pending_record = self.status.borrow().newest_pending_epoch.is_some();
         if has_pending_record || self.chain.recovery().newest_record().is_some() {
-            drop(self.inbox.try_send(Inbound::Connected(peer)));
+            drop(self.inbox.try_send(Inbound::PeerConnected(peer)));
         }
     }
 
     /// Reports that the last connection to a peer has closed. If the inbox is full, consensus
     /// detects the peer's failure by its timeouts instead.
     pub fn peer_disconnected(&self, peer: PublicKey) {
-        drop(self.inbox.try_send(Inbound::Disconnected(peer)));
+        drop(self.inbox.try_send(Inbound::PeerDisconnected(peer)));
     }
 
     /// Verifies, executes and stores blocks from sync, and returns the new height of the head.
@@ -633,7 +637,7 @@ impl Engine {
     ///
     /// # Errors
     /// If a block is not the one that a quorum decided, or the engine is shutting down.
-    pub fn apply(&self, blocks: Vec<SyncBlock>) -> Result<Height, ApplyError> {
+    pub fn apply_blocks(&self, blocks: Vec<SyncBlock>) -> Result<Height, ApplyError> {
         let (reply, answer) = oneshot::channel();
         let stopped = || ApplyError {
             tip: self.chain.tip().height(),
@@ -641,7 +645,7 @@ impl Engine {
         };
 
         self.jobs
-            .blocking_send(Job::Apply { blocks, reply })
+            .blocking_send(Job::ApplyBlocks { blocks, reply })
             .map_err(|_| stopped())?;
         answer.blocking_recv().map_err(|_| stopped())?
     }
@@ -651,10 +655,12 @@ impl Engine {
     ///
     /// Returns the new height of the head, or `None` if the copy was not adopted or the engine is
     /// shutting down.
-    pub fn adopt(&self, copy: StateCopy) -> Option<Height> {
+    pub fn adopt_state(&self, copy: StateSyncDownload) -> Option<Height> {
         let (reply, answer) = oneshot::channel();
         let copy = Box::new(copy);
-        self.jobs.blocking_send(Job::Adopt { copy, reply }).ok()?;
+        self.jobs
+            .blocking_send(Job::AdoptState { copy, reply })
+            .ok()?;
         answer.blocking_recv().ok()?
     }
 
@@ -664,7 +670,7 @@ impl Engine {
     pub fn build_state(&self, genesis_path: PathBuf) {
         let (reply, answer) = oneshot::channel();
         let job = Job::BuildState {
-            genesis: genesis_path,
+            genesis_path,
             reply,
         };
 
@@ -675,9 +681,9 @@ impl Engine {
     }
 
     /// Returns when the votes of each validator last arrived at this node.
-    pub fn arrivals(&self) -> Arrivals {
-        let facts = self.book.lock();
-        facts.arrivals.clone()
+    pub fn vote_arrivals(&self) -> VoteArrivals {
+        let facts = self.status_facts.lock();
+        facts.vote_arrivals.clone()
     }
 
     /// Subscribes to the state of consensus.
@@ -688,8 +694,8 @@ impl Engine {
     /// Subscribes to the highest height that other nodes were seen deciding while this node was
     /// behind. Unlike the status, which changes several times per height, this value does not wake
     /// its subscribers while the node is caught up.
-    pub fn behind(&self) -> watch::Receiver<Height> {
-        self.behind.clone()
+    pub fn height_seen_ahead(&self) -> watch::Receiver<Height> {
+        self.height_seen_ahead.clone()
     }
 }
 
@@ -701,17 +707,17 @@ fn spawn_thread(
         .name(name.to_owned())
         .spawn(body)
         .map(drop)
-        .map_err(|source| EngineError::Thread { name, source })
+        .map_err(|source| EngineError::ThreadNotStarted { name, source })
 }
 
 /// Returns the monotonic time since `start`. Consensus uses the time since the runner's start as
 /// its clock.
-fn since(start: Instant) -> Duration {
+fn elapsed_since(start: Instant) -> Duration {
     start.elapsed()
 }
 
 /// Returns what consensus needs to start the height above the chain's head.
-fn next_start(chain: &Chain) -> HeightStart {
+fn next_height_start(chain: &Chain) -> HeightStart {
     let head = chain.head();
     let params = chain.params_above(&head);
 

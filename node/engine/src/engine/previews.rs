@@ -17,7 +17,7 @@ use axolotl_common::{Height, PublicKey};
 use axolotl_ledger::{Block, peek_header};
 use bytes::Bytes;
 
-use super::worker::{Control, Job};
+use super::worker::{Job, JobControl};
 
 /// The first byte of a preview's message, which the encoded block follows. Earlier releases ignore
 /// this tag, as a message of a newer one.
@@ -30,7 +30,11 @@ const MIN_KEYS: usize = 256;
 const MAX_BYTES_PER_KEY: usize = 512;
 
 /// Encodes the message for a preview, if sending it to `peer_count` peers saves time.
-pub(super) fn message_for(preview: &Block, key_count: usize, peer_count: usize) -> Option<Vec<u8>> {
+pub(super) fn encode_if_worthwhile(
+    preview: &Block,
+    key_count: usize,
+    peer_count: usize,
+) -> Option<Vec<u8>> {
     let transaction_bytes: usize = preview.raw_transactions().map(<[u8]>::len).sum();
     let saves_time = peer_count > 0
         && key_count >= MIN_KEYS
@@ -54,22 +58,22 @@ fn body_of(mut block: &[u8]) -> Option<&[u8]> {
 
 /// Decides which previews are executed, and when their execution is cancelled.
 #[derive(Debug, Default)]
-pub(super) struct Previews {
+pub(super) struct PreviewScheduler {
     /// The highest height for which a preview was admitted or a proposal was checked. A further
     /// preview for that height would only delay the commit.
-    height: Height,
+    highest_height_executed: Height,
     /// The last admitted preview and the control of its execution, unless it was cancelled.
-    started: Option<(Bytes, Arc<Control>)>,
+    running_preview: Option<(Bytes, Arc<JobControl>)>,
 }
 
-impl Previews {
+impl PreviewScheduler {
     /// Admits at most one preview per height, and only from the leader. Returns the preview's
     /// height, its encoded block, and the control for its execution.
     pub(super) fn admit(
         &mut self,
         (from, preview): (PublicKey, &[u8]),
         (leader, current_height): (PublicKey, Height),
-    ) -> Option<(Height, Bytes, Arc<Control>)> {
+    ) -> Option<(Height, Bytes, Arc<JobControl>)> {
         if from != leader {
             return None;
         }
@@ -77,15 +81,15 @@ impl Previews {
         // The leader is one height ahead if it has committed the current block before this node.
         let height = Height(peek_header(preview).ok()?.number);
         let is_current_or_next = (current_height..=current_height.next()).contains(&height);
-        if height <= self.height || !is_current_or_next {
+        if height <= self.highest_height_executed || !is_current_or_next {
             return None;
         }
 
         self.cancel();
         let bytes = Bytes::copy_from_slice(preview);
-        let control = Arc::<Control>::default();
-        self.height = height;
-        self.started = Some((bytes.clone(), Arc::clone(&control)));
+        let control = Arc::<JobControl>::default();
+        self.highest_height_executed = height;
+        self.running_preview = Some((bytes.clone(), Arc::clone(&control)));
         Some((height, bytes, control))
     }
 
@@ -95,21 +99,24 @@ impl Previews {
         let job_body = match job {
             Job::Preview { .. } => return,
             Job::Check { height, bytes, .. } => {
-                self.height = self.height.max(*height);
+                self.highest_height_executed = self.highest_height_executed.max(*height);
                 body_of(bytes)
             }
             Job::Commit { bytes, .. } => body_of(bytes),
             _ => None,
         };
 
-        let preview_body = self.started.as_ref().and_then(|(bytes, _)| body_of(bytes));
+        let preview_body = self
+            .running_preview
+            .as_ref()
+            .and_then(|(bytes, _)| body_of(bytes));
         if preview_body != job_body {
             self.cancel();
         }
     }
 
     fn cancel(&mut self) {
-        if let Some((_, control)) = self.started.take() {
+        if let Some((_, control)) = self.running_preview.take() {
             control.cancel();
         }
     }

@@ -5,14 +5,14 @@ use axolotl_common::{legacy, recovery::Promises};
 use axolotl_storage::{DataDir, data_dir::DataDirError};
 
 /// Name of the file in the data directory that holds the promises.
-const RECORD: &str = "promises";
+const PROMISES_RECORD: &str = "promises";
 
 /// Why the promises cannot be read or written. This ends the process.
 #[derive(Debug, thiserror::Error)]
 pub enum PromiseError {
     /// The data directory failed.
     #[error("cannot persist this node's promises: {0}")]
-    Data(#[from] DataDirError),
+    DataDir(#[from] DataDirError),
     /// The stored promises cannot be decoded.
     #[error("cannot persist this node's promises: {0}")]
     Undecodable(#[from] std::io::Error),
@@ -20,17 +20,17 @@ pub enum PromiseError {
 
 /// The promises that the data directory holds, with a copy in memory.
 #[derive(Debug)]
-pub(super) struct Kept {
+pub(super) struct PromiseStore {
     promises: Promises,
 }
 
-impl Kept {
+impl PromiseStore {
     /// Reads the promises. A data directory without the file has made none.
     ///
     /// # Errors
     /// If the file cannot be read. Treating it as empty could make the node break a promise.
     pub(super) fn open(data_dir: &DataDir) -> Result<Self, PromiseError> {
-        let promises = match data_dir.record(RECORD)? {
+        let promises = match data_dir.record(PROMISES_RECORD)? {
             Some(bytes) => legacy::decode_promises(&bytes)?,
             None => Promises::default(),
         };
@@ -46,13 +46,13 @@ impl Kept {
     ///
     /// # Errors
     /// If the data directory cannot be written.
-    pub(super) fn keep(
+    pub(super) fn persist(
         &mut self,
         data_dir: &DataDir,
         promises: Promises,
     ) -> Result<(), PromiseError> {
         let bytes = borsh::to_vec(&promises).expect("writing to a Vec does not fail");
-        data_dir.write_record(RECORD, &bytes)?;
+        data_dir.write_record(PROMISES_RECORD, &bytes)?;
         // Note that the file exists, so that a later start can detect its loss.
         data_dir.note_commitments()?;
 
@@ -86,15 +86,15 @@ mod tests {
         let mut before = Promises::default();
         for next in [met, promised] {
             let data = DataDir::open(dir.path()).unwrap();
-            let mut kept = Kept::open(&data).unwrap();
+            let mut kept = PromiseStore::open(&data).unwrap();
             assert_eq!(kept.get(), before);
-            kept.keep(&data, next).unwrap();
+            kept.persist(&data, next).unwrap();
             before = next;
         }
         let data = DataDir::open(dir.path()).unwrap();
-        assert_eq!(Kept::open(&data).unwrap().get(), promised);
+        assert_eq!(PromiseStore::open(&data).unwrap().get(), promised);
         // An unreadable record does not count as an empty one.
-        data.write_record(RECORD, &[1, 2, 3]).unwrap();
-        assert!(Kept::open(&data).is_err());
+        data.write_record(PROMISES_RECORD, &[1, 2, 3]).unwrap();
+        assert!(PromiseStore::open(&data).is_err());
     }
 }

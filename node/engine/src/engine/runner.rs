@@ -45,18 +45,18 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::agent::Waiting;
+use self::agent::AgentCaller;
 use super::{
-    ChainConflict, CommitMeter, EngineError, EngineParts, EngineStatus, Inbound, Introduction,
-    PreviousRun, StatusBook, base_fee_above,
-    disk::remember,
+    ChainConflict, CommitMeter, EngineError, EngineParts, EngineStatus, Inbound, PreviousRun,
+    RegistryIntroduction, SharedStatusFacts, base_fee_above,
+    disk::persist_amnesia,
+    elapsed_since,
     heavy::{HeavyNotice, HeavyNotices},
-    next_start,
-    previews::{self, Previews},
-    promises::Kept,
-    since,
+    next_height_start,
+    previews::{self, PreviewScheduler},
+    promises::PromiseStore,
     timers::Timers,
-    worker::{CheckLimit, Control, Done, Job},
+    worker::{CheckLimit, Job, JobControl, WorkerOutput},
 };
 
 /// A delay long enough to stand for "no timer is set".
@@ -75,9 +75,9 @@ const REGAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The state of the engine's event loop.
 pub(super) struct Runner {
     validator: Validator,
-    witnesses: PendingFrontierProofs,
-    relays: RelayLimiter,
-    deferred: DeferredRelays,
+    frontier_proofs: PendingFrontierProofs,
+    relay_limiter: RelayLimiter,
+    deferred_relays: DeferredRelays,
     log: ConsensusLog,
     network: Network,
     chain: Chain,
@@ -85,43 +85,43 @@ pub(super) struct Runner {
     jobs: mpsc::Sender<Job>,
     timers: Timers,
     /// The origin of the clock that consensus uses.
-    start: Instant,
+    started_at: Instant,
     key: PublicKey,
     /// The value of the last [`Input::HasWork`].
-    work: bool,
+    has_work: bool,
     /// The value of the last [`Input::HasOnlyHeavyWork`].
-    only_heavy: bool,
-    commits: CommitMeter,
+    has_only_heavy_work: bool,
+    commit_meter: CommitMeter,
     /// The height and round of the last requested build, and the control that cancels it.
-    build: Option<((Height, Round), Arc<Control>)>,
+    requested_build: Option<((Height, Round), Arc<JobControl>)>,
     /// The block of the last requested check, and the control that cancels it.
-    check: Option<(Hash, Arc<Control>)>,
+    requested_check: Option<(Hash, Arc<JobControl>)>,
     /// The control that cancels this node's own build of the leader's heavy block.
-    heavy: Option<Arc<Control>>,
+    heavy_build_control: Option<Arc<JobControl>>,
     heavy_notices: HeavyNotices,
-    previews: Previews,
+    previews: PreviewScheduler,
     /// When consensus last got the round-trip times to peers.
-    measured: Option<Instant>,
+    round_trips_fed_at: Option<Instant>,
     /// Why this volume must not vote in any epoch.
-    unfit: Option<Unfitness>,
-    data: Arc<DataDir>,
+    volume_unfitness: Option<Unfitness>,
+    data_dir: Arc<DataDir>,
     /// This node's promises to registries.
-    promises: Kept,
+    promises: PromiseStore,
     /// The generation of the authority that this node obeys.
     mandate: watch::Receiver<Mandate>,
     /// The agent's long tasks: at most one that is current, and any that have exceeded their time.
-    tasks: JoinSet<AgentEvent>,
+    agent_tasks: JoinSet<AgentEvent>,
     /// The callers that wait for an answer from the agent.
-    waiting: BTreeMap<ReplyTicket, Waiting>,
+    agent_callers: BTreeMap<ReplyTicket, AgentCaller>,
     /// The number of reply tickets issued so far.
-    tickets: u64,
+    tickets_issued: u64,
     /// Held while this node is about to stop and is still the leader. Dropping the sender lets the
     /// shutdown continue.
-    leaving: Option<oneshot::Sender<()>>,
-    book: StatusBook,
+    handover_done: Option<oneshot::Sender<()>>,
+    status_facts: SharedStatusFacts,
     status: watch::Sender<EngineStatus>,
     /// The highest height that other nodes were seen deciding while this node was behind.
-    pub(super) behind: watch::Sender<Height>,
+    pub(super) height_seen_ahead: watch::Sender<Height>,
 }
 
 /// The results of consecutive consensus messages, collected so that they share one sync of the log.
@@ -141,11 +141,11 @@ impl Runner {
         let timing = &spec.genesis.axolotl().timing;
         let identity = parts.key.clone();
         let key = parts.key.public();
-        let promises = Kept::open(&parts.data)?;
+        let promises = PromiseStore::open(&parts.data_dir)?;
 
         // An unfit node gives the driver a random key. That key is in no validator set, so the
         // driver follows the chain and signs nothing.
-        let signing_key = if parts.previous.unfit.is_some() {
+        let signing_key = if parts.previous_run.volume_unfitness.is_some() {
             KeyPair::generate()
         } else {
             parts.key
@@ -170,63 +170,63 @@ impl Runner {
         // drops no honest repetition.
         let relay_limiter = RelayLimiter::new(Duration::from_millis(timing.rebroadcast_ms / 2));
 
-        let next = next_start(&parts.chain);
+        let next = next_height_start(&parts.chain);
         let (status, status_receiver) = watch::channel(EngineStatus {
             height: next.height,
             round: Round(0),
             epoch: next.validators.epoch(),
             is_validator: next.validators.contains(&key),
-            voting: false,
-            regains: Some(parts.chain.logged_height()),
-            forgotten: None,
-            is_held: parts.previous.is_held,
-            pending: None,
-            changes: Vec::new(),
-            unfit: parts.previous.unfit.clone(),
-            sealed: None,
-            misbehaving: BTreeSet::new(),
+            is_voting: false,
+            height_to_regain: Some(parts.chain.logged_height()),
+            height_proved_by_lost_vote: None,
+            is_held_as_old_copy: parts.previous_run.is_held_as_old_copy,
+            newest_pending_epoch: None,
+            pending_records: Vec::new(),
+            unfitness: parts.previous_run.volume_unfitness.clone(),
+            sealed_epoch: None,
+            equivocators: BTreeSet::new(),
             evidence: BTreeMap::new(),
-            faults: BTreeMap::new(),
+            proposal_faults: BTreeMap::new(),
             missed_rounds: BTreeMap::new(),
-            stretch: Duration::ZERO,
-            asks_for_votes: false,
-            work_since: None,
-            last_decided: None,
+            extended_timeout: Duration::ZERO,
+            awaits_amnesia_check: false,
+            work_pending_since: None,
+            last_decided_at: None,
         });
 
         let runner = Self {
             validator: Validator::new(consensus_config, agent_config),
-            witnesses: PendingFrontierProofs::default(),
-            relays: relay_limiter,
-            deferred: DeferredRelays::default(),
+            frontier_proofs: PendingFrontierProofs::default(),
+            relay_limiter,
+            deferred_relays: DeferredRelays::default(),
             log: parts.log,
             network: parts.network,
             chain: parts.chain,
             txpool: parts.txpool,
             jobs,
             timers: Timers::default(),
-            start: Instant::now(),
+            started_at: Instant::now(),
             key,
-            work: false,
-            only_heavy: false,
-            commits: parts.metrics.commits().clone(),
-            build: None,
-            check: None,
-            heavy: None,
+            has_work: false,
+            has_only_heavy_work: false,
+            commit_meter: parts.metrics.commits().clone(),
+            requested_build: None,
+            requested_check: None,
+            heavy_build_control: None,
             heavy_notices: HeavyNotices::default(),
-            previews: Previews::default(),
-            measured: None,
-            unfit: parts.previous.unfit,
-            data: parts.data,
+            previews: PreviewScheduler::default(),
+            round_trips_fed_at: None,
+            volume_unfitness: parts.previous_run.volume_unfitness,
+            data_dir: parts.data_dir,
             promises,
             mandate: parts.mandate,
-            tasks: JoinSet::new(),
-            waiting: BTreeMap::new(),
-            tickets: 0,
-            leaving: None,
-            book: parts.book,
+            agent_tasks: JoinSet::new(),
+            agent_callers: BTreeMap::new(),
+            tickets_issued: 0,
+            handover_done: None,
+            status_facts: parts.status_facts,
             status,
-            behind: watch::Sender::new(Height(0)),
+            height_seen_ahead: watch::Sender::new(Height(0)),
         };
         Ok((runner, status_receiver))
     }
@@ -236,13 +236,13 @@ impl Runner {
         mut self,
         previous_run: PreviousRun,
         mut inbox: mpsc::Receiver<Inbound>,
-        mut introductions: mpsc::Receiver<Introduction>,
-        mut worker_outputs: mpsc::Receiver<Done>,
+        mut introductions: mpsc::Receiver<RegistryIntroduction>,
+        mut worker_outputs: mpsc::Receiver<WorkerOutput>,
         shutdown: CancellationToken,
     ) -> Result<(), EngineError> {
-        self.store_frontier_proofs(previous_run.proofs.clone())?;
+        self.store_frontier_proofs(previous_run.frontier_proofs.clone())?;
         let startup = self
-            .regain(
+            .regain_lost_blocks(
                 &previous_run,
                 &mut introductions,
                 &mut worker_outputs,
@@ -255,25 +255,28 @@ impl Runner {
         self.replay(previous_run).await?;
 
         let txpool_changed = self.txpool.changed();
-        self.check_work().await?;
+        self.update_pending_work().await?;
 
         loop {
-            let next_timer = self.timers.next().unwrap_or(since(self.start) + FAR_FUTURE);
+            let next_timer = self
+                .timers
+                .next_deadline()
+                .unwrap_or(elapsed_since(self.started_at) + FAR_FUTURE);
             let next_deadline = next_timer.min(self.validator.wakes_at());
-            let wake_at = tokio::time::Instant::from_std(self.start + next_deadline);
+            let wake_at = tokio::time::Instant::from_std(self.started_at + next_deadline);
 
             // The arms are polled in order, so a flood of messages cannot starve the worker's
             // outputs or the timers.
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => break,
-                Some(output) = worker_outputs.recv() => self.on_done(output).await?,
-                Some(joined) = self.tasks.join_next() => match joined {
-                    Ok(event) => self.on_task(event).await?,
+                Some(output) = worker_outputs.recv() => self.on_worker_output(output).await?,
+                Some(joined) = self.agent_tasks.join_next() => match joined {
+                    Ok(event) => self.on_agent_task_finished(event).await?,
                     Err(error) => return Err(error.into()),
                 },
                 () = tokio::time::sleep_until(wake_at) => self.on_timers().await?,
-                Some(Introduction { starts, take_over, reply }) = introductions.recv() => {
+                Some(RegistryIntroduction { starts, take_over, reply }) = introductions.recv() => {
                     self.on_directive(Directive::Meet { starts, take_over }, reply).await?;
                 }
                 Some(first) = inbox.recv() => {
@@ -282,12 +285,12 @@ impl Runner {
                         .chain(already_queued)
                         .take(MAX_INBOUND_BATCH)
                         .collect();
-                    self.on_arrivals(batch).await?;
+                    self.on_inbound_batch(batch).await?;
                 }
                 // Under load, every transaction changes the txpool. Ignore those changes while
                 // consensus already knows that there is work for an ordinary block.
-                () = txpool_changed.notified(), if !self.work || self.only_heavy => {
-                    self.check_work().await?;
+                () = txpool_changed.notified(), if !self.has_work || self.has_only_heavy_work => {
+                    self.update_pending_work().await?;
                 }
             }
         }
@@ -297,44 +300,44 @@ impl Runner {
 
     /// Starts consensus at the height above the head, by replaying the consensus log.
     async fn replay(&mut self, previous_run: PreviousRun) -> Result<(), EngineError> {
-        let height_start = next_start(&self.chain);
+        let height_start = next_height_start(&self.chain);
         // Read this node's signatures from the proofs first, because verifying removes the proofs.
-        let own_votes_and_seal = self.witnesses.votes_and_seal_of(&self.key);
+        let own_votes_and_seal = self.frontier_proofs.votes_and_seal_of(&self.key);
 
         // Before its first height, the validator only records these inputs and returns no effects.
         let verified_proofs = self.take_verified_proofs();
-        let hold = Input::HeldAsOldCopy(previous_run.is_held);
+        let hold = Input::HeldAsOldCopy(previous_run.is_held_as_old_copy);
         for input in verified_proofs.into_iter().chain([hold]) {
-            self.validator.step(since(self.start), input);
+            self.validator.step(elapsed_since(self.started_at), input);
         }
 
-        if self.unfit.is_none() {
+        if self.volume_unfitness.is_none() {
             self.restore_amnesia(&previous_run)?;
         }
 
         // The log of an unfit node may be incomplete, so keep only its votes and seals. The other
         // records would restore no vote.
         let mut records = previous_run.evidence.log_records;
-        if self.unfit.is_some() {
+        if self.volume_unfitness.is_some() {
             records.retain(|record| matches!(record.entry, LogEntry::Vote(_) | LogEntry::Seal));
         }
         let record_count = records.len();
         let effects = self
             .validator
-            .replay(since(self.start), height_start, records);
+            .replay(elapsed_since(self.started_at), height_start, records);
         self.perform(effects).await?;
 
         // Only after the replay can the validator see whether its log lacks these signatures.
         self.feed_all(own_votes_and_seal).await?;
 
         self.publish_new_height();
-        self.note_seals();
+        self.publish_seals();
         let sealed = self.validator.driver().sealed_epoch();
         self.status.send_modify(|status| {
-            status.sealed = sealed;
-            status.regains = None;
+            status.sealed_epoch = sealed;
+            status.height_to_regain = None;
         });
-        self.facts(|facts| facts.sealed = sealed);
+        self.update_status_facts(|facts| facts.sealed_epoch = sealed);
         tracing::info!(
             height = %self.height(),
             records = record_count,
@@ -349,14 +352,14 @@ impl Runner {
     fn restore_amnesia(&mut self, previous_run: &PreviousRun) -> Result<(), EngineError> {
         let amnesia = previous_run.decide(&self.chain).amnesia;
         if amnesia != previous_run.evidence.stored_amnesia {
-            remember(&self.data, amnesia)?;
+            persist_amnesia(&self.data_dir, amnesia)?;
         }
 
-        if let Some(lost_votes) = amnesia.votes {
+        if let Some(lost_votes) = amnesia.lost_votes {
             let (_, height) = lost_votes.up_to;
             tracing::error!(
                 %height,
-                evidence = ?lost_votes.sign,
+                evidence = ?lost_votes.evidence,
                 "the consensus log is damaged, or an old copy; not voting until the other validators show that it is safe"
             );
         }
@@ -370,16 +373,16 @@ impl Runner {
     ///
     /// Consensus remembers its votes for one height only. If it started below a lost block, it
     /// could contradict the votes that this node signed there.
-    async fn regain(
+    async fn regain_lost_blocks(
         &mut self,
         previous_run: &PreviousRun,
-        introductions: &mut mpsc::Receiver<Introduction>,
-        worker_outputs: &mut mpsc::Receiver<Done>,
+        introductions: &mut mpsc::Receiver<RegistryIntroduction>,
+        worker_outputs: &mut mpsc::Receiver<WorkerOutput>,
         shutdown: &CancellationToken,
     ) -> Result<ControlFlow<()>, EngineError> {
         let mut last_action = StartupAction::AwaitSync;
         let mut has_reported_damage = false;
-        let mut damaged_blocks = self.chain.repairs().damaged();
+        let mut damaged_blocks = self.chain.repairs().subscribe_damaged();
         let mut progress_timeout = std::pin::pin!(tokio::time::sleep(REGAIN_TIMEOUT));
 
         loop {
@@ -397,8 +400,9 @@ impl Runner {
                 }
 
                 let highest_block = decision.highest_block_ever_held;
-                self.status
-                    .send_modify(|status| status.regains = Some(highest_block.max(head.next())));
+                self.status.send_modify(|status| {
+                    status.height_to_regain = Some(highest_block.max(head.next()));
+                });
                 if highest_block > head && !has_reported_damage {
                     has_reported_damage = true;
                     self.chain.repairs().note_damage_found();
@@ -412,11 +416,11 @@ impl Runner {
 
             tokio::select! {
                 () = shutdown.cancelled() => return Ok(ControlFlow::Break(())),
-                Some(introduction) = introductions.recv() => self.meet_before_replay(introduction)?,
+                Some(introduction) = introductions.recv() => self.on_introduction_before_replay(introduction)?,
                 _ = damaged_blocks.changed() => {}
                 output = worker_outputs.recv() => match output {
-                    Some(Done::Fatal(error)) => return Err(error),
-                    Some(Done::Conflict(conflict)) => return Err(self.conflict(conflict)),
+                    Some(WorkerOutput::Fatal(error)) => return Err(error),
+                    Some(WorkerOutput::Conflict(conflict)) => return Err(self.record_conflict(conflict)),
                     Some(_) => progress_timeout.set(tokio::time::sleep(REGAIN_TIMEOUT)),
                     None => return Ok(ControlFlow::Break(())),
                 },
@@ -438,16 +442,17 @@ impl Runner {
         };
 
         let lost_block = Unfitness::LostBlock(lost_height);
-        self.status
-            .send_modify(|status| status.unfit = self.unfit.clone().or(Some(lost_block)));
-        self.facts(|facts| facts.unfit = true);
+        self.status.send_modify(|status| {
+            status.unfitness = self.volume_unfitness.clone().or(Some(lost_block));
+        });
+        self.update_status_facts(|facts| facts.is_unfit = true);
     }
 
     /// Asks the worker to restore a lost block or epoch record. The job's reply is discarded,
     /// because the worker also reports the new head as an output.
     async fn submit_startup_action(&mut self, action: StartupAction) -> Result<(), EngineError> {
         let job = match action {
-            StartupAction::StoreBlock { proof, bytes } => Job::Apply {
+            StartupAction::StoreBlock { proof, bytes } => Job::ApplyBlocks {
                 blocks: vec![SyncBlock {
                     records: Vec::new(),
                     block: bytes.into(),
@@ -455,39 +460,40 @@ impl Runner {
                 }],
                 reply: oneshot::channel().0,
             },
-            StartupAction::ActivateRecord(record) => Job::Activate {
+            StartupAction::ActivateRecord(record) => Job::ActivateRecord {
                 record: record.into(),
-                block: None,
+                adopted_block: None,
                 reply: oneshot::channel().0,
             },
             StartupAction::StartConsensus | StartupAction::AwaitSync => return Ok(()),
         };
-        self.job(job).await
+        self.submit_job(job).await
     }
 
     /// Stores the registry's proofs until they can be verified. Fails if one of them shows a fork.
     fn store_frontier_proofs(&mut self, proofs: FrontierProofs) -> Result<(), EngineError> {
         // Skip the check if a conflict is already recorded. The node would otherwise exit at every
         // start, and its status could never show the conflict.
-        let has_recorded_conflict = matches!(self.unfit, Some(Unfitness::Conflict { .. }));
+        let has_recorded_conflict =
+            matches!(self.volume_unfitness, Some(Unfitness::Conflict { .. }));
         if !has_recorded_conflict {
             for certificate in &proofs.certificates {
                 self.check_for_fork(certificate)?;
             }
         }
 
-        self.witnesses = PendingFrontierProofs::new(proofs);
+        self.frontier_proofs = PendingFrontierProofs::new(proofs);
         Ok(())
     }
 
     /// Removes the stored proofs that can now be verified, and returns an input for each valid one.
     fn take_verified_proofs(&mut self) -> Vec<Input> {
-        if self.witnesses.is_empty() {
+        if self.frontier_proofs.is_empty() {
             return Vec::new();
         }
         self.chain
             .recovery()
-            .with_view(|view| self.witnesses.take_verified(view))
+            .with_view(|view| self.frontier_proofs.take_verified(view))
     }
 
     /// Fails if `certificate` proves that the current validators have finalised another block than
@@ -512,7 +518,7 @@ impl Runner {
             .verify(&self.chain.spec().chain, &self.chain.head().validators)
             .is_ok();
         if is_signed_by_current_validators {
-            return Err(self.conflict(ChainConflict::Certified { block, height }));
+            return Err(self.record_conflict(ChainConflict::OtherBlockCertified { block, height }));
         }
         Ok(())
     }
@@ -523,41 +529,41 @@ impl Runner {
     }
 
     /// Feeds one input to the validator, and performs its effects.
-    async fn input(&mut self, input: Input) -> Result<(), EngineError> {
-        let effects = self.validator.step(since(self.start), input);
+    async fn feed(&mut self, input: Input) -> Result<(), EngineError> {
+        let effects = self.validator.step(elapsed_since(self.started_at), input);
         self.perform(effects).await
     }
 
     async fn feed_all(&mut self, inputs: Vec<Input>) -> Result<(), EngineError> {
         for input in inputs {
-            self.input(input).await?;
+            self.feed(input).await?;
         }
         Ok(())
     }
 
-    async fn on_done(&mut self, output: Done) -> Result<(), EngineError> {
+    async fn on_worker_output(&mut self, output: WorkerOutput) -> Result<(), EngineError> {
         match output {
-            Done::Preview(message) => {
+            WorkerOutput::Preview(message) => {
                 self.send_directly("preview", message);
                 Ok(())
             }
-            Done::Heavy(block) => {
+            WorkerOutput::HeavyBlockStarted(block) => {
                 self.send_directly("heavy block", HeavyNotice::Block(block).encode());
-                self.input(Input::HeavyBlock {
+                self.feed(Input::HeavyBlock {
                     height: block.height,
                     builder: self.key,
                 })
                 .await
             }
-            Done::Built {
+            WorkerOutput::Built {
                 height,
                 round,
                 block,
-                bytes: block_bytes,
-                transactions: transaction_count,
-                gas: gas_used,
+                block_bytes,
+                transaction_count,
+                gas_used,
             } => {
-                self.input(Input::BlockBuilt {
+                self.feed(Input::BlockBuilt {
                     height,
                     round,
                     block,
@@ -567,13 +573,13 @@ impl Runner {
                 })
                 .await
             }
-            Done::Checked {
+            WorkerOutput::Checked {
                 height,
                 round,
                 block,
                 verdict,
             } => {
-                self.input(Input::BlockChecked {
+                self.feed(Input::BlockChecked {
                     height,
                     round,
                     block,
@@ -581,12 +587,12 @@ impl Runner {
                 })
                 .await
             }
-            Done::Head {
+            WorkerOutput::HeadChanged {
                 head,
-                decided: is_decided_by_votes,
+                is_decided_by_votes,
             } => self.on_head_changed(&head, is_decided_by_votes).await,
-            Done::Conflict(conflict) => Err(self.conflict(conflict)),
-            Done::Fatal(error) => Err(error),
+            WorkerOutput::Conflict(conflict) => Err(self.record_conflict(conflict)),
+            WorkerOutput::Fatal(error) => Err(error),
         }
     }
 
@@ -608,9 +614,9 @@ impl Runner {
         // start at once for work that the new block has already done. Notifying the agent updates
         // the pending work too.
         if self.validator.newest_pending_record().is_some() {
-            self.notice(AgentEvent::HeadChanged).await?;
+            self.notify_agent(AgentEvent::HeadChanged).await?;
         } else {
-            self.check_work().await?;
+            self.update_pending_work().await?;
         }
 
         let is_height_decided = head.height() >= self.height();
@@ -620,7 +626,9 @@ impl Runner {
         }
 
         if head.validators.contains(&self.key)
-            && let Some(notice) = self.heavy_notices.due(since(self.start), &self.txpool)
+            && let Some(notice) = self
+                .heavy_notices
+                .own_notice_if_due(elapsed_since(self.started_at), &self.txpool)
         {
             self.send_directly("set aside", notice.encode());
         }
@@ -631,22 +639,22 @@ impl Runner {
     /// Starts consensus at the height above the chain's head.
     async fn start_next_height(&mut self, is_decided_by_votes: bool) -> Result<(), EngineError> {
         self.status.send_modify(|status| {
-            status.work_since = self.work.then(Instant::now);
+            status.work_pending_since = self.has_work.then(Instant::now);
             if is_decided_by_votes {
-                status.last_decided = Some(Instant::now());
+                status.last_decided_at = Some(Instant::now());
             }
         });
 
         let backlog = self.txpool.stats().executable;
-        self.input(Input::Backlog(backlog)).await?;
+        self.feed(Input::Backlog(backlog)).await?;
 
         // Read the height's start before verifying the proofs. The worker may enter a new epoch
         // between the two steps, and in the opposite order a height of that epoch could start with
         // the epoch's proofs still unverified.
-        let height_start = next_start(&self.chain);
+        let height_start = next_height_start(&self.chain);
         let verified_proofs = self.take_verified_proofs();
         self.feed_all(verified_proofs).await?;
-        self.input(Input::BeginHeight(height_start)).await?;
+        self.feed(Input::BeginHeight(height_start)).await?;
 
         self.publish_new_height();
         self.finish_handover_if_done();
@@ -663,15 +671,15 @@ impl Runner {
         let Some(block) = self.heavy_notices.take_block(&builder, height) else {
             return Ok(());
         };
-        self.input(Input::HeavyBlock { height, builder }).await?;
+        self.feed(Input::HeavyBlock { height, builder }).await?;
 
-        let is_already_building = self.heavy.is_some();
+        let is_already_building = self.heavy_build_control.is_some();
         if !self.validator.driver().is_heavy_round() || is_already_building {
             return Ok(());
         }
 
-        let control = Arc::clone(self.heavy.insert(Arc::default()));
-        self.job(Job::Heavy {
+        let control = Arc::clone(self.heavy_build_control.insert(Arc::default()));
+        self.submit_job(Job::BuildAnnouncedHeavyBlock {
             builder,
             block,
             control,
@@ -682,7 +690,7 @@ impl Runner {
     /// Lets a pending shutdown continue, unless this node is still transferring its leadership.
     fn finish_handover_if_done(&mut self) {
         if !self.validator.driver().is_transferring_leadership() {
-            drop(self.leaving.take());
+            drop(self.handover_done.take());
         }
     }
 
@@ -690,12 +698,12 @@ impl Runner {
     /// [`ROUND_TRIPS_INTERVAL`].
     async fn feed_round_trips_if_due(&mut self) -> Result<(), EngineError> {
         let was_fed_recently = self
-            .measured
+            .round_trips_fed_at
             .is_some_and(|fed_at| fed_at.elapsed() < ROUND_TRIPS_INTERVAL);
         if was_fed_recently {
             return Ok(());
         }
-        self.measured = Some(Instant::now());
+        self.round_trips_fed_at = Some(Instant::now());
 
         let peers = self.network.peers();
         let round_trips = peers
@@ -703,12 +711,12 @@ impl Runner {
             .filter(|peer| peer.connected)
             .filter_map(|peer| Some((peer.key, peer.rtt?)))
             .collect();
-        self.input(Input::RoundTrips(round_trips)).await
+        self.feed(Input::RoundTrips(round_trips)).await
     }
 
     /// Updates the status for the height above the chain's head, which has just started.
     fn publish_new_height(&self) {
-        let next = next_start(&self.chain);
+        let next = next_height_start(&self.chain);
         let height = next.height;
         let epoch = next.validators.epoch();
         let is_validator = next.validators.contains(&self.key);
@@ -724,7 +732,7 @@ impl Runner {
             );
         }
 
-        self.note_round();
+        self.publish_round_status();
         self.status.send_modify(|status| {
             status.height = height;
             status.round = Round(0);
@@ -735,30 +743,30 @@ impl Runner {
 
     /// Fires the consensus timers that have expired, and wakes the agent if its time has come.
     async fn on_timers(&mut self) -> Result<(), EngineError> {
-        while let Some(timer) = self.timers.pop_due(since(self.start)) {
+        while let Some(timer) = self.timers.pop_due(elapsed_since(self.started_at)) {
             // To pace blocks, consensus needs to know whether transactions arrived in the pause.
             if timer.kind == TimerKind::NextBlock {
-                self.input(Input::TimeSinceLastTransaction(self.txpool.quiet()))
+                self.feed(Input::TimeSinceLastTransaction(self.txpool.quiet()))
                     .await?;
             }
-            self.input(Input::Timer(timer)).await?;
+            self.feed(Input::Timer(timer)).await?;
         }
 
-        if self.validator.wakes_at() <= since(self.start) {
-            self.notice(AgentEvent::Wake).await?;
+        if self.validator.wakes_at() <= elapsed_since(self.started_at) {
+            self.notify_agent(AgentEvent::Wake).await?;
         }
 
         // Check that the work still exists: transactions can leave the txpool without a block.
-        if self.work {
-            self.check_work().await?;
+        if self.has_work {
+            self.update_pending_work().await?;
         }
 
-        self.note_round();
+        self.publish_round_status();
         Ok(())
     }
 
     /// Copies the current round, and whether this node may vote, from the driver to the status.
-    fn note_round(&self) {
+    fn publish_round_status(&self) {
         let driver = self.validator.driver();
         let round = driver.round().unwrap_or_default();
         let awaits_amnesia_check = driver.awaits_amnesia_check();
@@ -777,45 +785,45 @@ impl Runner {
             // rounds, after which the proposers only repeat.
             for missed_round in (status.round.0..round.0).take(MAX_MEMBERS) {
                 if let Some(proposer) = driver.proposer_of(Round(missed_round)) {
-                    status.note_missed_round(proposer);
+                    status.count_missed_round(proposer);
                 }
             }
 
             let should_notify = status.round != round
-                || status.asks_for_votes != awaits_amnesia_check
-                || status.voting != is_voting
-                || status.unfit != unfitness;
+                || status.awaits_amnesia_check != awaits_amnesia_check
+                || status.is_voting != is_voting
+                || status.unfitness != unfitness;
             status.round = round;
-            status.asks_for_votes = awaits_amnesia_check;
-            status.voting = is_voting;
-            status.unfit = unfitness;
+            status.awaits_amnesia_check = awaits_amnesia_check;
+            status.is_voting = is_voting;
+            status.unfitness = unfitness;
 
             // A lost vote at some height proves that this node had the block below that height.
             // Losses in earlier epochs no longer count.
             let lost_vote_position = driver
                 .amnesia()
-                .votes
+                .lost_votes
                 .map(|lost_votes| lost_votes.up_to)
                 .filter(|(epoch, _)| Some(*epoch) >= driver.epoch());
-            status.forgotten =
+            status.height_proved_by_lost_vote =
                 lost_vote_position.map(|(_, height)| Height(height.0.saturating_sub(1)));
-            status.stretch = driver.extended_timeout();
+            status.extended_timeout = driver.extended_timeout();
 
             should_notify
         });
 
-        self.facts(|facts| facts.unfit = is_unfit);
+        self.update_status_facts(|facts| facts.is_unfit = is_unfit);
     }
 
     /// Returns why this node must not vote, if its volume or the validator has a reason.
     fn current_unfitness(&self) -> Option<Unfitness> {
-        let volume_unfitness = self.unfit.clone();
+        let volume_unfitness = self.volume_unfitness.clone();
         volume_unfitness.or_else(|| self.validator.unfitness())
     }
 
     /// Handles a batch of messages from the inbox. Consecutive consensus messages form one turn, so
     /// that their log records are synced to disk together.
-    async fn on_arrivals(&mut self, batch: Vec<Inbound>) -> Result<(), EngineError> {
+    async fn on_inbound_batch(&mut self, batch: Vec<Inbound>) -> Result<(), EngineError> {
         let mut turn = Turn::default();
         for inbound in batch {
             // Other messages perform their effects at once, and must not overtake the turn's.
@@ -836,7 +844,7 @@ impl Runner {
 
         self.perform(order_as_one_turn(effects)).await?;
         for voter in &voters {
-            self.note_vote_of(voter);
+            self.publish_highest_vote_of(voter);
         }
         Ok(())
     }
@@ -846,30 +854,25 @@ impl Runner {
             Inbound::Message {
                 from, bytes, token, ..
             } => self.on_consensus_gossip(from, &bytes, token, turn).await,
-            Inbound::HighestVote {
-                testimony: answer,
-                seal,
-            } => {
+            Inbound::HighestVote { answer, seal } => {
                 if let Some(seal) = seal {
-                    self.input(Input::SealSeen(seal)).await?;
+                    self.feed(Input::SealSeen(seal)).await?;
                 }
-                self.input(Input::HighestVoteSeen(*answer)).await
+                self.feed(Input::HighestVoteSeen(*answer)).await
             }
-            Inbound::Proofs(proofs) => {
+            Inbound::FrontierProofs(proofs) => {
                 self.store_frontier_proofs(proofs)?;
-                let mut inputs = self.witnesses.votes_and_seal_of(&self.key);
+                let mut inputs = self.frontier_proofs.votes_and_seal_of(&self.key);
                 inputs.extend(self.take_verified_proofs());
                 self.feed_all(inputs).await
             }
-            Inbound::Released => {
-                self.status.send_modify(|status| status.is_held = false);
-                self.input(Input::HeldAsOldCopy(false)).await
+            Inbound::HoldReleased => {
+                self.status
+                    .send_modify(|status| status.is_held_as_old_copy = false);
+                self.feed(Input::HeldAsOldCopy(false)).await
             }
-            Inbound::Ordered {
-                order: directive,
-                reply,
-            } => self.on_directive(*directive, reply).await,
-            Inbound::LockedWanted { block, reply } => {
+            Inbound::Directive { directive, reply } => self.on_directive(*directive, reply).await,
+            Inbound::LockedBlockRequest { block, reply } => {
                 if reply.send(self.locked_block(block)).is_err() {
                     tracing::debug!(%block, "nobody waits for a locked block any more");
                 }
@@ -878,26 +881,24 @@ impl Runner {
             Inbound::RecordGossiped {
                 from, bytes, token, ..
             } => self.on_record_gossip(from, &bytes, token).await,
-            Inbound::Connected(peer) => {
+            Inbound::PeerConnected(peer) => {
                 tracing::debug!(%peer, "a peer connected that may lack a record");
-                self.notice(AgentEvent::PeerConnected).await
+                self.notify_agent(AgentEvent::PeerConnected).await
             }
-            Inbound::Disconnected(peer) => self.input(Input::Disconnected(peer)).await,
+            Inbound::PeerDisconnected(peer) => self.feed(Input::Disconnected(peer)).await,
             Inbound::Approvals {
-                record: record_hash,
+                record_hash,
                 approvals,
             } => {
-                self.notice(AgentEvent::ApprovalsReceived {
+                self.notify_agent(AgentEvent::ApprovalsReceived {
                     record_hash,
                     approvals,
                 })
                 .await
             }
-            Inbound::Leave {
-                done: handover_done,
-            } => {
-                self.leaving = Some(handover_done);
-                self.input(Input::PrepareToStop).await?;
+            Inbound::PrepareToStop { handover_done } => {
+                self.handover_done = Some(handover_done);
+                self.feed(Input::PrepareToStop).await?;
                 self.finish_handover_if_done();
                 Ok(())
             }
@@ -958,7 +959,7 @@ impl Runner {
             deadline: Some(Instant::now() + round_duration),
         };
 
-        self.job(Job::Preview {
+        self.submit_job(Job::Preview {
             height,
             bytes,
             limit,
@@ -967,7 +968,10 @@ impl Runner {
     }
 
     fn on_heartbeat(&mut self, from: PublicKey, signed: SignedHeartbeat, token: MessageToken) {
-        match self.validator.receive_heartbeat(since(self.start), signed) {
+        match self
+            .validator
+            .receive_heartbeat(elapsed_since(self.started_at), signed)
+        {
             Admission::Accept => self.network.accept_heartbeat(token),
             Admission::Ignore(_) => self.network.ignore(token),
             Admission::Reject(reason) => {
@@ -997,7 +1001,7 @@ impl Runner {
             }
         };
 
-        let now = since(self.start);
+        let now = elapsed_since(self.started_at);
         let height = self.height();
         let admission = self.validator.judge(&message);
 
@@ -1014,7 +1018,7 @@ impl Runner {
 
         match admission {
             Admission::Accept => {
-                if self.relays.should_relay(now, height, &message) {
+                if self.relay_limiter.should_relay(now, height, &message) {
                     self.accept_and_relay_if_needed(&message, bytes, token);
                 } else {
                     self.network.ignore(token);
@@ -1050,7 +1054,7 @@ impl Runner {
         if driver.is_vote_for_sole_proposal(message) {
             self.network.accept(token);
         } else if is_deferrable {
-            let is_deferred = self.deferred.defer(driver, message);
+            let is_deferred = self.deferred_relays.defer(driver, message);
             self.network.accept(token);
             if !is_deferred {
                 self.relay(message.clone());
@@ -1061,7 +1065,7 @@ impl Runner {
     }
 
     /// Determines whether there is work for a block, and notifies consensus if that has changed.
-    async fn check_work(&mut self) -> Result<(), EngineError> {
+    async fn update_pending_work(&mut self) -> Result<(), EngineError> {
         let head = self.chain.head();
         let params = self.chain.params_above(&head);
 
@@ -1070,7 +1074,8 @@ impl Runner {
         let lowest_base_fee = lowest_reachable(base_fee_above(&self.chain), params.base_fee_floor);
         let pool_work = self.txpool.work(lowest_base_fee);
         let has_transactions = pool_work != PoolWork::None;
-        self.commits.set_pending(Instant::now(), has_transactions);
+        self.commit_meter
+            .set_pending(Instant::now(), has_transactions);
 
         // Wallets derive their fee cap from the head's base fee. If that fee is outside newly
         // changed bounds, make a block now instead of waiting for the next empty one.
@@ -1078,29 +1083,29 @@ impl Runner {
             .header
             .base_fee_per_gas
             .is_some_and(|fee| params.clamp_base_fee(fee) != fee);
-        let must_carry_recovery_record = head.due.is_some();
+        let must_carry_recovery_record = head.due_record.is_some();
         let has_other_work = is_head_fee_out_of_bounds
             || self
                 .validator
-                .record_to_propose(since(self.start))
+                .record_to_propose(elapsed_since(self.started_at))
                 .is_some()
             || must_carry_recovery_record;
 
         let has_only_heavy_work = pool_work == PoolWork::OnlyHeavy && !has_other_work;
-        if has_only_heavy_work != self.only_heavy {
-            self.only_heavy = has_only_heavy_work;
-            self.input(Input::HasOnlyHeavyWork(has_only_heavy_work))
+        if has_only_heavy_work != self.has_only_heavy_work {
+            self.has_only_heavy_work = has_only_heavy_work;
+            self.feed(Input::HasOnlyHeavyWork(has_only_heavy_work))
                 .await?;
         }
 
         let has_work = has_transactions || has_other_work;
-        if has_work == self.work {
+        if has_work == self.has_work {
             return Ok(());
         }
-        self.work = has_work;
+        self.has_work = has_work;
         self.status
-            .send_modify(|status| status.work_since = has_work.then(Instant::now));
-        self.input(Input::HasWork(has_work)).await
+            .send_modify(|status| status.work_pending_since = has_work.then(Instant::now));
+        self.feed(Input::HasWork(has_work)).await
     }
 }
 

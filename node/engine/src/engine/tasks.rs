@@ -7,7 +7,7 @@
 use std::{sync::Arc, time::Duration};
 
 use alloy_primitives::Bytes;
-use axolotl_chain::Activated;
+use axolotl_chain::RecordActivation;
 use axolotl_common::{EpochRecord, Hash, PublicKey, SignedRecord, recovery::Ballot};
 use axolotl_consensus::agent::{ActivationOutcome, AgentEvent, DirectiveError};
 use axolotl_network::Network;
@@ -19,7 +19,7 @@ use crate::engine::worker::Job;
 const MAX_PEERS_ASKED: usize = 16;
 
 /// Runs a task with a timeout, and returns the event that reports its result to the agent.
-pub(super) async fn within(
+pub(super) async fn run_with_timeout(
     timeout: Duration,
     task_id: u64,
     task: impl Future<Output = Result<AgentEvent, DirectiveError>>,
@@ -41,10 +41,10 @@ pub(super) async fn stage(
     adopted_block: Option<Bytes>,
 ) -> Result<AgentEvent, DirectiveError> {
     let (reply, answer) = oneshot::channel();
-    let job = Job::Stage {
+    let job = Job::StageDraft {
         ballot,
         draft,
-        block: adopted_block.map(Into::into),
+        adopted_block: adopted_block.map(Into::into),
         reply,
     };
 
@@ -60,16 +60,16 @@ pub(super) async fn activate(
     adopted_block: Option<Bytes>,
 ) -> Result<AgentEvent, DirectiveError> {
     let (reply, answer) = oneshot::channel();
-    let job = Job::Activate {
+    let job = Job::ActivateRecord {
         record,
-        block: adopted_block.map(Into::into),
+        adopted_block: adopted_block.map(Into::into),
         reply,
     };
 
     let activation = run_on_worker(&jobs, job, answer).await?;
     let outcome = activation.map(|activated| match activated {
-        Activated::Now { .. } => ActivationOutcome::NewlyInForce,
-        Activated::Before => ActivationOutcome::AlreadyInForce,
+        RecordActivation::TookEffect { .. } => ActivationOutcome::NewlyInForce,
+        RecordActivation::AlreadyInForce => ActivationOutcome::AlreadyInForce,
     });
     Ok(AgentEvent::ActivationFinished { task_id, outcome })
 }

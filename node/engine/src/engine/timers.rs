@@ -12,15 +12,16 @@ pub(super) struct Timers {
     /// order in which they were set.
     by_deadline: BTreeMap<(Duration, u64), TimerId>,
     /// The sequence number of the timer that was set last.
-    set: u64,
+    last_sequence_number: u64,
 }
 
 impl Timers {
     /// Sets a timer, replacing any timer with the same ID.
     pub(super) fn set(&mut self, id: TimerId, deadline: Duration) {
         self.cancel(id);
-        self.set += 1;
-        self.by_deadline.insert((deadline, self.set), id);
+        self.last_sequence_number += 1;
+        self.by_deadline
+            .insert((deadline, self.last_sequence_number), id);
     }
 
     /// Removes a timer.
@@ -29,7 +30,7 @@ impl Timers {
     }
 
     /// Returns the earliest deadline.
-    pub(super) fn next(&self) -> Option<Duration> {
+    pub(super) fn next_deadline(&self) -> Option<Duration> {
         self.by_deadline
             .keys()
             .next()
@@ -70,7 +71,7 @@ mod tests {
         timers.set(id(TimerKind::Prevote), at(30));
         timers.set(id(TimerKind::Rebroadcast), at(5));
         timers.cancel(id(TimerKind::Rebroadcast));
-        assert_eq!(timers.next(), Some(at(10)));
+        assert_eq!(timers.next_deadline(), Some(at(10)));
         assert_eq!(timers.pop_due(at(9)), None);
         assert_eq!(timers.pop_due(at(10)), Some(id(TimerKind::Propose)));
         assert_eq!(timers.pop_due(at(10)), Some(id(TimerKind::Precommit)));
@@ -80,6 +81,6 @@ mod tests {
             "a timer that is set again counts from then"
         );
         assert_eq!(timers.pop_due(at(30)), Some(id(TimerKind::Prevote)));
-        assert_eq!(timers.next(), None);
+        assert_eq!(timers.next_deadline(), None);
     }
 }

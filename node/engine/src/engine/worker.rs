@@ -10,8 +10,8 @@
 //! Blocks that were executed on the tip are cached, so that a block which was built, previewed or
 //! checked is not executed again for a later round or for its commit.
 
-mod foreign;
 mod heavy;
+mod import;
 mod limits;
 mod root_cost;
 
@@ -23,7 +23,7 @@ use std::{
 };
 
 use alloy_primitives::{Address, B256, keccak256};
-use axolotl_chain::{Activated, Chain, Execution, Head, StateCopy};
+use axolotl_chain::{Chain, FinalBlockExecution, Head, RecordActivation, StateSyncDownload};
 use axolotl_common::{
     ChainParams, CommitCertificate, EpochRecord, Hash, Height, PublicKey, Round, SignedRecord,
     recovery::{Ballot, RecordRejection},
@@ -42,10 +42,10 @@ use axolotl_txpool::{SenderState, TxPool};
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
-pub(super) use self::limits::{CheckLimit, Control};
+pub(super) use self::limits::{CheckLimit, JobControl};
 use self::{
     heavy::HeavyBuilder,
-    limits::{BuildLimit, Timed},
+    limits::{BudgetedTxSource, BuildLimit},
     root_cost::RootCost,
 };
 use super::{
@@ -55,7 +55,7 @@ use crate::sync::ApplyError;
 
 /// Limit on the queued jobs. The runner waits for room if the queue is full, but it never has more
 /// than a handful of jobs in progress.
-pub(super) const JOB_QUEUE: usize = 64;
+pub(super) const JOB_QUEUE_CAPACITY: usize = 64;
 /// Limit on the cached executions of one height. Honest rounds need only one or two.
 const MAX_CACHED_EXECUTIONS: usize = 8;
 
@@ -76,7 +76,7 @@ pub(super) enum Job {
         /// The validator that the block's header is to name as the next leader.
         successor: Option<PublicKey>,
         /// Lets the runner cancel the build.
-        control: Arc<Control>,
+        control: Arc<JobControl>,
     },
     /// Execute the leader's preview, so that the check of its proposal finds the result cached.
     Preview {
@@ -89,13 +89,13 @@ pub(super) enum Job {
     },
     /// Build the same heavy block as the leader, so that the check of its proposal finds the result
     /// cached.
-    Heavy {
+    BuildAnnouncedHeavyBlock {
         /// The leader.
         builder: PublicKey,
         /// The block that the leader has announced.
         block: HeavyBlock,
         /// Lets the runner cancel the build.
-        control: Arc<Control>,
+        control: Arc<JobControl>,
     },
     /// Execute a proposed block, to decide whether this node may prevote for it.
     Check {
@@ -118,43 +118,43 @@ pub(super) enum Job {
         bytes: Bytes,
     },
     /// Verify, execute and store blocks from sync.
-    Apply {
+    ApplyBlocks {
         /// Consecutive blocks.
         blocks: Vec<SyncBlock>,
         /// Receives the new height of the head, or the error.
         reply: oneshot::Sender<Result<Height, ApplyError>>,
     },
     /// Replace the chain's state with the state of a later block, which state sync has copied.
-    Adopt {
+    AdoptState {
         /// The complete copy.
-        copy: Box<StateCopy>,
+        copy: Box<StateSyncDownload>,
         /// Receives the new height of the head, or `None` if the copy was not adopted.
         reply: oneshot::Sender<Option<Height>>,
     },
     /// Build the state from the genesis file and the block log, because no peer has provided one.
     BuildState {
         /// Path of the genesis file.
-        genesis: PathBuf,
+        genesis_path: PathBuf,
         /// Is answered when the state is built.
         reply: oneshot::Sender<()>,
     },
     /// Put a recovery or forced record into force. A conflict with the chain ends the process.
-    Activate {
+    ActivateRecord {
         /// The record.
         record: Arc<SignedRecord>,
         /// The encoded block that the record adopts. With `None`, the staged block is used.
-        block: Option<Bytes>,
-        /// Receives the result, after the new head has been reported as [`Done::Head`].
-        reply: oneshot::Sender<Result<Activated, RecordRejection>>,
+        adopted_block: Option<Bytes>,
+        /// Receives the result, after the new head has been reported as [`WorkerOutput::HeadChanged`].
+        reply: oneshot::Sender<Result<RecordActivation, RecordRejection>>,
     },
     /// Store the draft of a recovery record on disk, with the block that it adopts.
-    Stage {
+    StageDraft {
         /// The ballot of the registry's directive.
         ballot: Ballot,
         /// The draft.
         draft: Arc<EpochRecord>,
         /// The encoded block that the draft adopts, if the chain does not hold that block.
-        block: Option<Bytes>,
+        adopted_block: Option<Bytes>,
         /// Receives `Ok` once the draft is durable.
         reply: oneshot::Sender<Result<(), RecordRejection>>,
     },
@@ -165,25 +165,25 @@ impl Job {
     const fn name(&self) -> &'static str {
         match self {
             Self::Build { .. } => "build",
-            Self::Preview { .. } | Self::Heavy { .. } => "preview",
+            Self::Preview { .. } | Self::BuildAnnouncedHeavyBlock { .. } => "preview",
             Self::Check { .. } => "check",
             Self::Commit { .. } => "commit",
-            Self::Apply { .. } => "apply",
-            Self::Adopt { .. } => "adopt",
+            Self::ApplyBlocks { .. } => "apply",
+            Self::AdoptState { .. } => "adopt",
             Self::BuildState { .. } => "build_state",
-            Self::Activate { .. } => "activate",
-            Self::Stage { .. } => "stage",
+            Self::ActivateRecord { .. } => "activate",
+            Self::StageDraft { .. } => "stage",
         }
     }
 }
 
 /// A message from the worker to the runner.
-pub(super) enum Done {
+pub(super) enum WorkerOutput {
     /// The block that is being built has all its transactions. This is its encoded preview, for the
     /// runner to send to the other validators.
     Preview(Vec<u8>),
     /// The worker has started to build a heavy block, which the runner must announce.
-    Heavy(HeavyBlock),
+    HeavyBlockStarted(HeavyBlock),
     /// A block was built.
     Built {
         /// Height of the block.
@@ -193,11 +193,11 @@ pub(super) enum Done {
         /// Hash of the block.
         block: Hash,
         /// The encoded block.
-        bytes: Bytes,
+        block_bytes: Bytes,
         /// Number of transactions in the block.
-        transactions: usize,
+        transaction_count: usize,
         /// Gas that the transactions used.
-        gas: u64,
+        gas_used: u64,
     },
     /// The execution of a proposed block has finished, or was interrupted.
     Checked {
@@ -211,12 +211,12 @@ pub(super) enum Done {
         verdict: ExecutionVerdict,
     },
     /// The head has moved, or another epoch now governs the next block.
-    Head {
+    HeadChanged {
         /// The new head.
         head: Arc<Head>,
         /// Whether this process saw votes decide the block. If not, sync or an epoch record caused
         /// the change.
-        decided: bool,
+        is_decided_by_votes: bool,
     },
     /// The chain contradicts a record of the authority, so the process cannot continue.
     Conflict(ChainConflict),
@@ -229,22 +229,22 @@ pub(super) struct Worker {
     pub(super) chain: Chain,
     pub(super) txpool: TxPool,
     pub(super) key: PublicKey,
-    pub(super) done: mpsc::Sender<Done>,
+    pub(super) outputs: mpsc::Sender<WorkerOutput>,
     /// The blocks that were executed for the next height, by hash.
-    executed: BTreeMap<B256, Kept>,
+    execution_cache: BTreeMap<B256, CachedExecution>,
     /// What the cached blocks were executed on.
-    basis: Option<Basis>,
-    heavy: HeavyBuilder,
+    cache_basis: Option<ExecutionBasis>,
+    heavy_builder: HeavyBuilder,
     /// Whether this process has committed a block that it saw votes decide.
-    has_decided: bool,
+    has_decided_by_votes: bool,
     /// The [`roles_hash`] with which the txpool's senders were last checked.
-    roles: Option<B256>,
+    last_roles_hash: Option<B256>,
     root_cost: RootCost,
     metrics: EngineMetrics,
 }
 
 /// An executed block, with the times at which this node built or executed it.
-struct Kept {
+struct CachedExecution {
     executed: ExecutedBlock,
     times: BlockTimes,
 }
@@ -252,9 +252,9 @@ struct Kept {
 /// What a block's validity depends on: its parent, and the record of the epoch in force. A recovery
 /// can change the record without changing the parent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Basis {
-    parent: B256,
-    record: Hash,
+struct ExecutionBasis {
+    parent_hash: B256,
+    epoch_record_hash: Hash,
 }
 
 impl Worker {
@@ -263,25 +263,25 @@ impl Worker {
         chain: Chain,
         txpool: TxPool,
         key: PublicKey,
-        outputs: mpsc::Sender<Done>,
+        outputs: mpsc::Sender<WorkerOutput>,
     ) -> Self {
         Self {
             chain,
             txpool,
             key,
-            done: outputs,
-            executed: BTreeMap::new(),
-            basis: None,
-            heavy: HeavyBuilder::default(),
-            has_decided: false,
-            roles: None,
+            outputs,
+            execution_cache: BTreeMap::new(),
+            cache_basis: None,
+            heavy_builder: HeavyBuilder::default(),
+            has_decided_by_votes: false,
+            last_roles_hash: None,
             root_cost: RootCost::default(),
             metrics: EngineMetrics::default(),
         }
     }
 
     /// Makes the worker record its measurements in `metrics`.
-    pub(super) fn measured_by(self, metrics: EngineMetrics) -> Self {
+    pub(super) fn with_metrics(self, metrics: EngineMetrics) -> Self {
         Self { metrics, ..self }
     }
 
@@ -293,14 +293,14 @@ impl Worker {
             let outcome = self.run_job(job);
 
             let duration = started_at.elapsed();
-            self.metrics.job(name, duration);
+            self.metrics.record_job(name, duration);
             let took_ms = duration.as_millis();
             tracing::debug!(job = name, took_ms, "a job of the chain's thread ended");
 
             if let Err(error) = outcome {
                 self.send_output(match error {
-                    EngineError::Conflict(conflict) => Done::Conflict(conflict),
-                    error => Done::Fatal(error),
+                    EngineError::Conflict(conflict) => WorkerOutput::Conflict(conflict),
+                    error => WorkerOutput::Fatal(error),
                 });
                 return;
             }
@@ -324,7 +324,7 @@ impl Worker {
                 (record, successor),
                 &control,
             ),
-            Job::Heavy {
+            Job::BuildAnnouncedHeavyBlock {
                 builder,
                 block,
                 control,
@@ -342,26 +342,29 @@ impl Worker {
                 limit,
             } => self.check((height, round), block, &bytes, &limit),
             Job::Commit { certificate, bytes } => self.commit(certificate, &bytes),
-            Job::Apply { blocks, reply } => self.apply(&blocks, reply),
-            Job::Adopt { copy, reply } => self.adopt(*copy, reply),
-            Job::BuildState { genesis, reply } => self.build_state(genesis, reply),
-            Job::Activate {
-                record,
-                block,
+            Job::ApplyBlocks { blocks, reply } => self.apply_blocks(&blocks, reply),
+            Job::AdoptState { copy, reply } => self.adopt_state(*copy, reply),
+            Job::BuildState {
+                genesis_path: genesis,
                 reply,
-            } => self.on_record(&record, block.as_deref(), reply),
-            Job::Stage {
+            } => self.build_state(genesis, reply),
+            Job::ActivateRecord {
+                record,
+                adopted_block: block,
+                reply,
+            } => self.activate_and_publish(&record, block.as_deref(), reply),
+            Job::StageDraft {
                 ballot,
                 draft,
-                block,
+                adopted_block: block,
                 reply,
-            } => self.stage(ballot, &draft, block.as_deref(), reply),
+            } => self.stage_draft(ballot, &draft, block.as_deref(), reply),
         }
     }
 
     /// Sends an output to the runner. A closed channel means that the engine is shutting down.
-    fn send_output(&self, output: Done) {
-        if self.done.blocking_send(output).is_err() {
+    fn send_output(&self, output: WorkerOutput) {
+        if self.outputs.blocking_send(output).is_err() {
             tracing::debug!("the engine has stopped");
         }
     }
@@ -377,7 +380,7 @@ impl Worker {
         (height, round): (Height, Round),
         (budget, allows_heavy): (Duration, bool),
         (record, successor): (Option<Bytes>, Option<PublicKey>),
-        control: &Control,
+        control: &JobControl,
     ) -> Result<(), EngineError> {
         if self.next_height() != height || control.is_cancelled() {
             return Ok(());
@@ -397,12 +400,12 @@ impl Worker {
         let outcome =
             if may_be_heavy && let Some(tx) = self.txpool.next_heavy(base_fee_above(&self.chain)) {
                 // Announce the block first, so that the other validators build it at the same time.
-                self.send_output(Done::Heavy(HeavyBlock {
+                self.send_output(WorkerOutput::HeavyBlockStarted(HeavyBlock {
                     height,
                     timestamp,
-                    transaction: tx.hash(),
+                    transaction_hash: tx.hash(),
                 }));
-                self.heavy
+                self.heavy_builder
                     .build((&self.chain, &self.txpool), attributes, tx, control)
             } else {
                 // A successor is written into the finished block, which a preview would not match.
@@ -415,19 +418,19 @@ impl Worker {
             Err(ExecutionError::UnknownFork(fork)) => return Err(fork.into()),
             // The runner has cancelled the build, and expects no answer.
             Err(ExecutionError::Interrupted) => return Ok(()),
-            Err(error) => return Err(EngineError::OwnBlock(error)),
+            Err(error) => return Err(EngineError::InvalidOwnBlock(error)),
         };
         if let Some(successor) = &successor {
             built = built.naming(successor);
         }
 
-        let output = Done::Built {
+        let output = WorkerOutput::Built {
             height,
             round,
             block: Hash(built.hash.0),
-            bytes: built.bytes.clone().0,
-            transactions: built.block.transactions.len(),
-            gas: built.block.header.gas_used,
+            block_bytes: built.bytes.clone().0,
+            transaction_count: built.block.transactions.len(),
+            gas_used: built.block.header.gas_used,
         };
         self.cache_execution(built, started_at, true);
         self.send_output(output);
@@ -440,7 +443,7 @@ impl Worker {
         attributes: BlockAttributes,
         budget: Duration,
         may_send_preview: bool,
-        control: &Control,
+        control: &JobControl,
     ) -> Result<ExecutedBlock, ExecutionError> {
         let limit = BuildLimit::new(control, budget, self.root_cost);
         let max_budget =
@@ -450,20 +453,22 @@ impl Worker {
         let peer_count = self.chain.tip().validators.len() - 1;
         let send_preview = |preview: &Block, key_count| {
             if may_send_preview
-                && let Some(message) = previews::message_for(preview, key_count, peer_count)
+                && let Some(message) =
+                    previews::encode_if_worthwhile(preview, key_count, peer_count)
             {
-                self.send_output(Done::Preview(message));
+                self.send_output(WorkerOutput::Preview(message));
             }
         };
 
-        let mut source = Timed::new(candidates, &limit, budget, max_budget, &send_preview);
+        let mut source =
+            BudgetedTxSource::new(candidates, &limit, budget, max_budget, &send_preview);
         let built = self.chain.build(attributes, &mut source, &limit)?;
 
         // Later builds use what this one has measured.
-        let too_slow = source.too_slow;
-        self.heavy.note_too_slow(&self.txpool, too_slow);
+        let too_slow = source.too_slow_transactions;
+        self.heavy_builder.note_too_slow(&self.txpool, too_slow);
         self.root_cost = limit.measured_root_cost();
-        self.metrics.computed_roots(limit.roots_time());
+        self.metrics.record_roots(limit.roots_time());
         Ok(built)
     }
 
@@ -473,16 +478,16 @@ impl Worker {
         &mut self,
         builder: PublicKey,
         block: HeavyBlock,
-        control: &Control,
+        control: &JobControl,
     ) -> Result<(), EngineError> {
         self.drop_stale_executions();
 
         // If a block is already cached, the proposal has come first and has been executed.
         let is_worth_building = self.next_height() == block.height
-            && self.executed.is_empty()
+            && self.execution_cache.is_empty()
             && block.timestamp <= self.latest_accepted_timestamp()
             && !control.is_cancelled();
-        let Some(tx) = self.txpool.get(&block.transaction) else {
+        let Some(tx) = self.txpool.get(&block.transaction_hash) else {
             return Ok(());
         };
         if !is_worth_building {
@@ -495,9 +500,9 @@ impl Worker {
             builder,
             requests: Vec::new(),
         };
-        let outcome = self
-            .heavy
-            .build((&self.chain, &self.txpool), attributes, tx, control);
+        let outcome =
+            self.heavy_builder
+                .build((&self.chain, &self.txpool), attributes, tx, control);
         self.cache_early_execution(block.height, outcome, started_at)
     }
 
@@ -536,7 +541,7 @@ impl Worker {
     ) -> Result<(), EngineError> {
         match outcome {
             Ok(executed) => {
-                self.metrics.executed(started_at.elapsed());
+                self.metrics.record_execution(started_at.elapsed());
                 self.cache_execution(executed, started_at, false);
             }
             Err(ExecutionError::State(error)) => return Err(error.into()),
@@ -563,7 +568,7 @@ impl Worker {
         // cached header and another body would pass as valid.
         let started_at = Instant::now();
         let cached = self
-            .executed
+            .execution_cache
             .get(&B256::from(block.0))
             .filter(|cached| cached.executed.bytes[..] == *bytes);
 
@@ -598,7 +603,7 @@ impl Worker {
             }
         };
 
-        self.send_output(Done::Checked {
+        self.send_output(WorkerOutput::Checked {
             height,
             round,
             block,
@@ -631,8 +636,8 @@ impl Worker {
     /// Caches an executed block; `is_own` is set if this node built it for its own proposal. A full
     /// cache evicts the block with the lowest hash, which is executed again if it is needed.
     fn cache_execution(&mut self, executed: ExecutedBlock, started_at: Instant, is_own: bool) {
-        if self.executed.len() >= MAX_CACHED_EXECUTIONS {
-            self.executed.pop_first();
+        if self.execution_cache.len() >= MAX_CACHED_EXECUTIONS {
+            self.execution_cache.pop_first();
         }
 
         let times = BlockTimes {
@@ -640,20 +645,20 @@ impl Worker {
             executed: Instant::now(),
             is_own,
         };
-        self.executed
-            .insert(executed.hash, Kept { executed, times });
+        self.execution_cache
+            .insert(executed.hash, CachedExecution { executed, times });
     }
 
     /// Empties the cache if the tip or the epoch has changed since its blocks were executed.
     fn drop_stale_executions(&mut self) {
         let tip = self.chain.tip();
-        let current_basis = Some(Basis {
-            parent: tip.hash,
-            record: tip.validators.record_hash(),
+        let current_basis = Some(ExecutionBasis {
+            parent_hash: tip.hash,
+            epoch_record_hash: tip.validators.record_hash(),
         });
-        if self.basis != current_basis {
-            self.basis = current_basis;
-            self.executed.clear();
+        if self.cache_basis != current_basis {
+            self.cache_basis = current_basis;
+            self.execution_cache.clear();
         }
     }
 
@@ -674,7 +679,7 @@ impl Worker {
 
         let lacks_quorum = limit.is_limited();
         if lacks_quorum && header.timestamp > latest {
-            self.metrics.proposal_ahead_of_clock();
+            self.metrics.record_proposal_ahead_of_clock();
             tracing::warn!(
                 height = header.number,
                 timestamp = header.timestamp,
@@ -684,35 +689,35 @@ impl Worker {
             return Err(ExecutionRefusal::NotYet);
         }
 
-        self.execute_with(bytes, limit)
+        self.execute_on_tip(bytes, limit)
     }
 
     /// Executes a block on top of the tip, whatever this node's clock shows.
-    fn execute_with(
+    fn execute_on_tip(
         &self,
         bytes: &[u8],
         limit: &dyn TimeLimit,
     ) -> Result<ExecutedBlock, ExecutionRefusal> {
-        Ok(self.execution(bytes, limit)??)
+        Ok(self.decode_and_execute(bytes, limit)??)
     }
 
     /// Decodes a block and executes it on top of the tip. The outer error is that of decoding, and
     /// the inner error that of the execution.
-    fn execution(&self, bytes: &[u8], limit: &dyn TimeLimit) -> Execution {
+    fn decode_and_execute(&self, bytes: &[u8], limit: &dyn TimeLimit) -> FinalBlockExecution {
         let started_at = Instant::now();
         let block = self.txpool.decode_block(bytes)?;
 
         let outcome = self.chain.execute(block, limit);
         if outcome.is_ok() {
-            self.metrics.executed(started_at.elapsed());
+            self.metrics.record_execution(started_at.elapsed());
         }
         Ok(outcome)
     }
 
     /// Removes a block from the cache and returns it, if it was executed on the current tip.
-    fn kept(&mut self, block: &B256) -> Option<Kept> {
+    fn take_cached(&mut self, block: &B256) -> Option<CachedExecution> {
         self.drop_stale_executions();
-        self.executed.remove(block)
+        self.execution_cache.remove(block)
     }
 
     /// Takes a decided block from the cache, with the times of its execution. If the block is not
@@ -722,9 +727,9 @@ impl Worker {
         block: &B256,
         bytes: &[u8],
     ) -> Result<(ExecutedBlock, Option<BlockTimes>), ExecutionRefusal> {
-        match self.kept(block) {
-            Some(Kept { executed, times }) => Ok((executed, Some(times))),
-            None => Ok((self.execute_with(bytes, &Unlimited)?, None)),
+        match self.take_cached(block) {
+            Some(CachedExecution { executed, times }) => Ok((executed, Some(times))),
+            None => Ok((self.execute_on_tip(bytes, &Unlimited)?, None)),
         }
     }
 
@@ -743,14 +748,14 @@ impl Worker {
         if height != self.next_height() {
             return match self.chain.block(height)? {
                 Some(stored) if stored.hash.0 == block.0 => Ok(()),
-                _ => Err(EngineError::OtherBlock { block, height }),
+                _ => Err(EngineError::DecidedBlockNotInChain { block, height }),
             };
         }
 
         // If a record has ended the epoch that decided the block, the chain has forked.
         let in_force = self.chain.tip().validators.epoch();
         if certificate.epoch != in_force {
-            return Err(EngineError::Conflict(ChainConflict::Epochs {
+            return Err(EngineError::Conflict(ChainConflict::DecidedByEndedEpoch {
                 block,
                 height,
                 decided_by: certificate.epoch,
@@ -763,31 +768,31 @@ impl Worker {
             Err(ExecutionRefusal::NotYet) => return Err(EngineError::Interrupted),
             Err(ExecutionRefusal::UnknownFork(fork)) => return Err(fork.into()),
             Err(refusal) => {
-                return Err(EngineError::Decided {
+                return Err(EngineError::DecidedBlockNotExecutable {
                     block,
                     why: Box::new(refusal),
                 });
             }
         };
         if executed.hash.0 != block.0 {
-            return Err(EngineError::OtherHash {
+            return Err(EngineError::DecidedHashMismatch {
                 decided: block,
                 executed: executed.hash,
             });
         }
 
-        self.metrics.decided_in(round.0);
+        self.metrics.record_deciding_round(round.0);
         if round > Round(0) {
             tracing::info!(%height, %round, "a block needed more than one round");
         }
 
         let transactions = executed.block.transactions.clone();
         self.chain.append(executed, certificate)?;
-        self.has_decided = true;
+        self.has_decided_by_votes = true;
         self.publish(&transactions, true)?;
 
         if let Some(times) = times {
-            self.metrics.committed(times.began);
+            self.metrics.record_commit(times.began);
         }
         let hashes = transactions.iter().map(|tx| tx.hash().0);
         self.metrics.spans().committed(hashes, times, started_at);
@@ -804,23 +809,23 @@ impl Worker {
 
         let started_at = Instant::now();
         self.chain.publish()?;
-        self.metrics.published(started_at.elapsed());
+        self.metrics.record_publication(started_at.elapsed());
 
         // If a damaged block was just replaced, the block log may already hold the blocks above it.
         // Executing those moves the head beyond the blocks that `mined` covers.
         let has_head_jumped = self.chain.resume_replay()?;
         if has_head_jumped {
-            return self.jump();
+            return self.publish_after_jump();
         }
 
         let head = self.chain.head();
         let commit_meter = self.metrics.commits();
-        commit_meter.published(Instant::now(), head.height(), mined.len());
+        commit_meter.record_published_head(Instant::now(), head.height(), mined.len());
 
         self.update_txpool(&head, mined)?;
-        self.send_output(Done::Head {
+        self.send_output(WorkerOutput::HeadChanged {
             head,
-            decided: is_decided_by_votes,
+            is_decided_by_votes,
         });
         Ok(())
     }
@@ -843,9 +848,9 @@ impl Worker {
         // After a change of roles, check every sender again: an account that has lost its role may
         // still have transactions in the txpool.
         let current_roles_hash = roles_hash(&params, &*state);
-        if current_roles_hash != self.roles {
+        if current_roles_hash != self.last_roles_hash {
             self.txpool.on_jump(&read_sender, base_fee);
-            self.roles = current_roles_hash;
+            self.last_roles_hash = current_roles_hash;
         }
         Ok(())
     }

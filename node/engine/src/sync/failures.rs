@@ -7,13 +7,13 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use alloy_primitives::Bytes;
-use axolotl_chain::{Chain, MAX_FAILURE_BLOCKS, Replacement, SnapshotAnswer, SnapshotRequest};
+use axolotl_chain::{Chain, MAX_FAILURE_BLOCKS, SnapshotAnswer, SnapshotRequest, UnverifiedBlock};
 use axolotl_common::Height;
 use axolotl_ledger::failures;
 use axolotl_network::limits::MAX_SYNC_REQUEST_BYTES;
 use axolotl_storage::block_log::{decode_receipts, failed_count};
 
-use super::{Source, SourceError, Sources, repeat_declined};
+use super::{Source, SourceError, Sources, retry_while_declined};
 
 const _: () = assert!(MAX_FAILURE_BLOCKS * size_of::<Height>() < MAX_SYNC_REQUEST_BYTES);
 /// Limit on the peers that are asked besides the source of the blocks. Asking all peers could be
@@ -28,7 +28,7 @@ pub async fn add_failures(
     chain: &Chain,
     sources: &Sources,
     source: &Arc<dyn Source>,
-    blocks: &mut [Replacement],
+    blocks: &mut [UnverifiedBlock],
 ) -> Result<(), SourceError> {
     let receipts = blocks
         .iter()
@@ -52,10 +52,10 @@ pub(super) async fn fetch(
     source: &Arc<dyn Source>,
     receipts_by_height: Vec<(Height, Bytes)>,
 ) -> Result<BTreeMap<Height, Vec<u8>>, SourceError> {
-    let mut search = Search::default();
+    let mut search = FailureSearch::default();
     for (height, receipts) in receipts_by_height {
         if failed_count(&receipts) > 0 {
-            search.wanted.insert(height, receipts);
+            search.receipts_without_failures.insert(height, receipts);
         }
         // Scanning the receipts of many blocks must not starve other tasks.
         tokio::task::yield_now().await;
@@ -90,33 +90,33 @@ pub(super) async fn fetch(
     let mut source_result = Ok(());
     for (index, candidate) in candidates.iter().enumerate() {
         let result = search.request_missing(&**candidate).await;
-        if search.wanted.is_empty() {
-            return Ok(search.found);
+        if search.receipts_without_failures.is_empty() {
+            return Ok(search.failures_by_height);
         }
         if index == source_index {
             source_result = result;
         }
     }
     source_result?;
-    Ok(search.found)
+    Ok(search.failures_by_height)
 }
 
 /// The progress of collecting the failures of some blocks from several sources.
 #[derive(Default)]
-struct Search {
+struct FailureSearch {
     /// The stored receipts of the blocks whose failures are still missing.
-    wanted: BTreeMap<Height, Bytes>,
+    receipts_without_failures: BTreeMap<Height, Bytes>,
     /// The encoded failures that have arrived.
-    found: BTreeMap<Height, Vec<u8>>,
+    failures_by_height: BTreeMap<Height, Vec<u8>>,
 }
 
-impl Search {
+impl FailureSearch {
     /// Asks one source for all failures that are still missing, in order of height.
     async fn request_missing(&mut self, source: &dyn Source) -> Result<(), SourceError> {
         let mut next_height = Height(0);
         loop {
             let heights: Vec<Height> = self
-                .wanted
+                .receipts_without_failures
                 .range(next_height..)
                 .map(|(height, _)| *height)
                 .take(MAX_FAILURE_BLOCKS)
@@ -127,7 +127,7 @@ impl Search {
 
             let request = borsh::to_vec(&SnapshotRequest::Failures(heights.clone()))
                 .expect("writing to a Vec does not fail");
-            let answer = repeat_declined(|| source.state(request.clone().into())).await?;
+            let answer = retry_while_declined(|| source.state(request.clone().into())).await?;
             let block_failures = match answer.and_then(|bytes| borsh::from_slice(&bytes).ok()) {
                 Some(SnapshotAnswer::Failures(list)) if !list.is_empty() => list,
                 // The source runs a release that serves no failures, or its answer is unusable.
@@ -139,12 +139,12 @@ impl Search {
                 next_height = height.next();
 
                 let matches_receipts = |encoded: &Vec<u8>| {
-                    decode_receipts(&self.wanted[&height])
+                    decode_receipts(&self.receipts_without_failures[&height])
                         .is_ok_and(|mut receipts| failures::attach(&mut receipts, encoded))
                 };
                 if let Some(encoded) = encoded.filter(matches_receipts) {
-                    self.wanted.remove(&height);
-                    self.found.insert(height, encoded);
+                    self.receipts_without_failures.remove(&height);
+                    self.failures_by_height.insert(height, encoded);
                 }
                 tokio::task::yield_now().await;
             }

@@ -3,7 +3,7 @@
 //! The *tip* is the height of this node's chain. A *range* is a run of consecutive blocks that one
 //! request asks for. To *charge* a peer is to report its fault to the network, which may ban it.
 //!
-//! [`SyncState`](state::SyncState) is a pure state machine. Its inputs are the statuses and answers
+//! [`SyncMachine`](machine::SyncMachine) is a pure state machine. Its inputs are the statuses and answers
 //! of peers, and the tip. It decides which blocks to request from which peer, which to apply, and
 //! which peers to charge. The [`runner`] performs these actions: it sends requests to
 //! [sources](Source), and applies blocks on a blocking thread. It also serves blocks to peers.
@@ -30,18 +30,20 @@
 //!   consensus commits and drops obsolete requests, and the [`Applier`] skips blocks that the chain
 //!   already holds.
 
-mod copy;
 mod failures;
+mod machine;
 mod runner;
 mod sources;
-mod state;
+mod state_sync;
 mod status;
 mod trust;
 
-pub use copy::{Copier, SyncMode, serve as serve_snapshot};
 pub use failures::add_failures;
 pub use runner::{Applier, ApplyError, ApplyFault, BlockSource, SyncFatal, SyncHandle, start};
-pub(crate) use sources::of_peer;
-pub use sources::{Answer, Offer, Source, SourceError, Sources, UpstreamOffer, repeat_declined};
+pub(crate) use sources::into_source_future;
+pub use sources::{
+    Source, SourceError, SourceFuture, SourceOffer, Sources, UpstreamOffer, retry_while_declined,
+};
+pub use state_sync::{StateSyncer, SyncMode, serve as serve_snapshot};
 pub use status::SyncStatus;
-pub use trust::Trust;
+pub use trust::StateSyncTrust;

@@ -1,4 +1,4 @@
-//! The task that performs the actions of [`SyncState`], and the handle through which the node
+//! The task that performs the actions of [`SyncMachine`], and the handle through which the node
 //! sends events to that task and serves the requests of peers.
 
 use std::{
@@ -8,7 +8,7 @@ use std::{
 };
 
 use alloy_primitives::Bytes;
-use axolotl_chain::{Rejection, Requester};
+use axolotl_chain::{ImportRejection, StateSyncRequester};
 use axolotl_common::{Height, PublicKey};
 use axolotl_ledger::snapshot::Progress;
 use axolotl_network::{
@@ -24,8 +24,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     SourceError, Sources,
-    copy::{Copied, Copier},
-    state::{Action, Input, MAX_PEERS, RequestId, SyncState},
+    machine::{MAX_PEERS, RequestId, SyncAction, SyncInput, SyncMachine},
+    state_sync::{StateSyncOutcome, StateSyncer},
     status::SyncStatus,
 };
 
@@ -89,7 +89,7 @@ pub enum ApplyFault {
     Stopped,
     /// The block is invalid, which is the peer's fault.
     #[error(transparent)]
-    Rejected(#[from] Rejection),
+    Rejected(#[from] ImportRejection),
 }
 
 /// Reads the data that this node serves to peers. All methods are called on a blocking thread.
@@ -109,7 +109,7 @@ pub trait BlockSource: Send + Sync + 'static {
 
     /// Answers a state sync request, as [`super::serve_snapshot`] does. Returns `None` if this node
     /// does not serve the requested state.
-    fn snapshot(&self, request: &[u8], requester: Requester) -> Option<Bytes>;
+    fn snapshot(&self, request: &[u8], requester: StateSyncRequester) -> Option<Bytes>;
 }
 
 /// A fatal error of sync. The process must end.
@@ -126,44 +126,46 @@ pub enum SyncFatal {
 /// Sends events to the sync task without waiting, and serves peers. It is cheap to clone.
 #[derive(Clone)]
 pub struct SyncHandle {
-    inputs: mpsc::Sender<Input>,
+    inputs: mpsc::Sender<SyncInput>,
     /// Highest height that consensus has committed.
-    committed: watch::Sender<Height>,
+    committed_height: watch::Sender<Height>,
     /// Highest height of which consensus has seen an authenticated message.
-    behind: watch::Sender<Height>,
+    highest_height_seen: watch::Sender<Height>,
     status: watch::Receiver<SyncStatus>,
-    source: Arc<dyn BlockSource>,
+    block_source: Arc<dyn BlockSource>,
     /// Permits to serve a request of any peer.
-    serving: Arc<Semaphore>,
+    serving_permits: Arc<Semaphore>,
     /// Permits to serve a state sync request of an approved peer.
-    reserved: Arc<Semaphore>,
-    approved: watch::Sender<BTreeSet<PublicKey>>,
+    reserved_permits: Arc<Semaphore>,
+    approved_peers: watch::Sender<BTreeSet<PublicKey>>,
 }
 
 impl SyncHandle {
     /// Reports the height of a peer's chain and its oldest block, as given in its status.
-    pub fn peer_height(&self, peer: PublicKey, height: Height, oldest: Height) {
+    pub fn report_peer_heights(&self, peer: PublicKey, height: Height, oldest: Height) {
         // If the queue is full, the heights can be dropped: the peer's next status repeats them.
-        let _ = self.inputs.try_send(Input::Claim(peer, height));
-        let _ = self.inputs.try_send(Input::Oldest(peer, oldest));
+        let _ = self.inputs.try_send(SyncInput::PeerHeight(peer, height));
+        let _ = self
+            .inputs
+            .try_send(SyncInput::PeerOldestBlock(peer, oldest));
     }
 
     /// Reports that a peer is no longer connected.
-    pub fn peer_gone(&self, peer: PublicKey) {
+    pub fn report_peer_disconnected(&self, peer: PublicKey) {
         // If the queue is full, the event can be dropped: requests to the disconnected peer fail
         // immediately, which puts the peer in back-off.
-        let _ = self.inputs.try_send(Input::Gone(peer));
+        let _ = self.inputs.try_send(SyncInput::PeerDisconnected(peer));
     }
 
     /// Reports that consensus has appended a block of this height. Must be called for each block,
     /// so that sync continues above that block.
-    pub fn committed(&self, height: Height) {
-        send_if_higher(&self.committed, height);
+    pub fn report_committed(&self, height: Height) {
+        send_if_higher(&self.committed_height, height);
     }
 
     /// Reports that consensus has seen an authenticated message of this later height.
-    pub fn behind(&self, height_seen: Height) {
-        send_if_higher(&self.behind, height_seen);
+    pub fn report_later_height(&self, height_seen: Height) {
+        send_if_higher(&self.highest_height_seen, height_seen);
     }
 
     /// Subscribes to the progress of sync.
@@ -173,7 +175,7 @@ impl SyncHandle {
 
     /// Waits, after a shutdown, until the sync task has saved its progress and ended. Gives up
     /// after a few seconds.
-    pub async fn ended(&self) {
+    pub async fn wait_until_stopped(&self) {
         // The status channel closes when the task ends.
         let mut status = self.status.clone();
         let task_end = async { while status.changed().await.is_ok() {} };
@@ -188,9 +190,15 @@ impl SyncHandle {
 
     /// Answers a peer's request for blocks, or declines it if too many requests are being served.
     /// `accepts_unverified` says whether the peer accepts certificates that were not verified here.
-    pub fn serve(&self, first: Height, count: u32, accepts_unverified: bool, reply: BlocksReply) {
+    pub fn serve_blocks(
+        &self,
+        first: Height,
+        count: u32,
+        accepts_unverified: bool,
+        reply: BlocksReply,
+    ) {
         let count = (count as usize).min(MAX_SYNC_BLOCKS);
-        self.spawn_answer(Requester::Other, move |source| {
+        self.spawn_answer(StateSyncRequester::Other, move |source| {
             let blocks = if accepts_unverified {
                 source.old_blocks(first, count, SYNC_ANSWER_TARGET_BYTES)
             } else {
@@ -200,10 +208,10 @@ impl SyncHandle {
         });
     }
 
-    /// Answers a peer's request for the receipts of blocks, or declines it like [`Self::serve`].
+    /// Answers a peer's request for the receipts of blocks, or declines it like [`Self::serve_blocks`].
     /// The answer ends when it is full, or before the first block whose receipts this node lacks.
     pub fn serve_receipts(&self, first: Height, count: u32, reply: BlocksReply) {
-        self.spawn_answer(Requester::Other, move |source| {
+        self.spawn_answer(StateSyncRequester::Other, move |source| {
             let mut answer = Vec::new();
             let mut answer_bytes = 0;
             for height in (first.0..).take(count as usize) {
@@ -222,18 +230,18 @@ impl SyncHandle {
         });
     }
 
-    /// Replaces the set of peers whose state sync has priority: see [`Requester::Approved`].
+    /// Replaces the set of peers whose state sync has priority: see [`StateSyncRequester::Approved`].
     pub fn set_approved(&self, peers: BTreeSet<PublicKey>) {
-        self.approved.send_replace(peers);
+        self.approved_peers.send_replace(peers);
     }
 
-    /// Answers a peer's state sync request, or declines it like [`Self::serve`]. Approved peers
+    /// Answers a peer's state sync request, or declines it like [`Self::serve_blocks`]. Approved peers
     /// have additional capacity reserved for them.
     pub fn serve_snapshot(&self, peer: &PublicKey, request: Bytes, reply: BlocksReply) {
-        let requester = if self.approved.borrow().contains(peer) {
-            Requester::Approved
+        let requester = if self.approved_peers.borrow().contains(peer) {
+            StateSyncRequester::Approved
         } else {
-            Requester::Other
+            StateSyncRequester::Other
         };
         self.spawn_answer(requester, move |source| {
             reply.send_items(source.snapshot(&request, requester));
@@ -244,21 +252,21 @@ impl SyncHandle {
     /// reply that it owns, which declines the request.
     fn spawn_answer(
         &self,
-        requester: Requester,
+        requester: StateSyncRequester,
         answer: impl FnOnce(&dyn BlockSource) + Send + 'static,
     ) {
         let try_acquire = |permits: &Arc<Semaphore>| Arc::clone(permits).try_acquire_owned().ok();
-        let permit = if requester == Requester::Approved {
-            try_acquire(&self.reserved).or_else(|| try_acquire(&self.serving))
+        let permit = if requester == StateSyncRequester::Approved {
+            try_acquire(&self.reserved_permits).or_else(|| try_acquire(&self.serving_permits))
         } else {
-            try_acquire(&self.serving)
+            try_acquire(&self.serving_permits)
         };
         let Some(permit) = permit else {
             return;
         };
 
         // Detach the task: it ends by itself, and nothing waits for it.
-        let source = self.source.clone();
+        let source = self.block_source.clone();
         drop(tokio::task::spawn_blocking(move || {
             answer(&*source);
             drop(permit);
@@ -284,7 +292,7 @@ pub fn start(
     sources: Sources,
     applier: Arc<dyn Applier>,
     block_source: Arc<dyn BlockSource>,
-    state_syncer: Option<Copier>,
+    state_syncer: Option<StateSyncer>,
     shutdown: CancellationToken,
 ) -> (SyncHandle, JoinHandle<Result<(), SyncFatal>>) {
     let tip = applier.tip_height();
@@ -298,20 +306,20 @@ pub fn start(
     });
 
     let machine = match &state_syncer {
-        Some(syncer) => SyncState::new(tip).copying(syncer.mode, syncer.chain.origin()),
-        None => SyncState::new(tip),
+        Some(syncer) => SyncMachine::new(tip).with_state_sync(syncer.mode, syncer.chain.origin()),
+        None => SyncMachine::new(tip),
     };
-    let runner = Runner {
+    let runner = SyncRunner {
         sources,
         applier,
-        state: machine,
-        copier: state_syncer,
-        copying: JoinSet::new(),
-        copied: watch::Sender::new(None),
-        started: Instant::now(),
-        requests: JoinSet::new(),
-        applying: JoinSet::new(),
-        refreshing: JoinSet::new(),
+        machine,
+        state_syncer,
+        state_sync_task: JoinSet::new(),
+        state_sync_progress: watch::Sender::new(None),
+        started_at: Instant::now(),
+        block_requests: JoinSet::new(),
+        apply_task: JoinSet::new(),
+        status_requests: JoinSet::new(),
         status: status_sender,
         shutdown: shutdown.clone(),
     };
@@ -324,13 +332,13 @@ pub fn start(
 
     let handle = SyncHandle {
         inputs: input_sender,
-        committed: committed_sender,
-        behind: height_seen_sender,
+        committed_height: committed_sender,
+        highest_height_seen: height_seen_sender,
         status: status_receiver,
-        source: block_source,
-        serving: Arc::new(Semaphore::new(MAX_SERVED_REQUESTS)),
-        reserved: Arc::new(Semaphore::new(RESERVED_SERVED_REQUESTS)),
-        approved: watch::Sender::default(),
+        block_source,
+        serving_permits: Arc::new(Semaphore::new(MAX_SERVED_REQUESTS)),
+        reserved_permits: Arc::new(Semaphore::new(RESERVED_SERVED_REQUESTS)),
+        approved_peers: watch::Sender::default(),
     };
     (handle, task)
 }
@@ -339,31 +347,31 @@ pub fn start(
 type BlockRequestOutcome = (RequestId, Result<Vec<SyncBlock>, SourceError>);
 
 /// The sync task. It feeds inputs to the state machine, and spawns a task for each slow action.
-struct Runner {
+struct SyncRunner {
     sources: Sources,
     applier: Arc<dyn Applier>,
-    state: SyncState,
-    copier: Option<Copier>,
+    machine: SyncMachine,
+    state_syncer: Option<StateSyncer>,
     /// Holds at most one task.
-    copying: JoinSet<Copied>,
+    state_sync_task: JoinSet<StateSyncOutcome>,
     /// Progress of state sync, while it is running.
-    copied: watch::Sender<Option<Progress>>,
+    state_sync_progress: watch::Sender<Option<Progress>>,
     /// The instant from which the state machine's time is counted.
-    started: Instant,
+    started_at: Instant,
     /// Bounded by the number of ranges in the state machine.
-    requests: JoinSet<BlockRequestOutcome>,
+    block_requests: JoinSet<BlockRequestOutcome>,
     /// Holds at most one task.
-    applying: JoinSet<Result<Height, ApplyError>>,
+    apply_task: JoinSet<Result<Height, ApplyError>>,
     /// Holds at most [`MAX_PEERS`] tasks.
-    refreshing: JoinSet<()>,
+    status_requests: JoinSet<()>,
     status: watch::Sender<SyncStatus>,
     shutdown: CancellationToken,
 }
 
-impl Runner {
+impl SyncRunner {
     async fn run(
         mut self,
-        mut inputs: mpsc::Receiver<Input>,
+        mut inputs: mpsc::Receiver<SyncInput>,
         mut committed: watch::Receiver<Height>,
         mut height_seen: watch::Receiver<Height>,
         shutdown: CancellationToken,
@@ -373,46 +381,46 @@ impl Runner {
 
         // Publish a status right away: a chain without a state must count as syncing even before
         // any peer has reported.
-        self.step(Input::Tick);
+        self.step(SyncInput::Tick);
 
         loop {
             let input = tokio::select! {
                 biased;
                 () = shutdown.cancelled() => break,
-                Some(joined) = self.applying.join_next() => match joined {
+                Some(joined) = self.apply_task.join_next() => match joined {
                     Ok(result) => input_from_apply_result(result)?,
                     Err(error) => return Err(SyncFatal::Panic(error)),
                 },
-                Some(joined) = self.requests.join_next() => match joined {
-                    Ok((id, Ok(blocks))) => Input::Answer(id, blocks),
+                Some(joined) = self.block_requests.join_next() => match joined {
+                    Ok((id, Ok(blocks))) => SyncInput::Answer(id, blocks),
                     Ok((id, Err(error))) => {
                         tracing::debug!(%error, "a sync request has no answer");
-                        Input::Failed(id)
+                        SyncInput::RequestFailed(id)
                     }
                     Err(error) => return Err(SyncFatal::Panic(error)),
                 },
                 // A requested status arrives through `inputs`, so the task has no result.
-                Some(_) = self.refreshing.join_next() => continue,
-                Some(joined) = self.copying.join_next() => match joined {
-                    Ok(outcome) => Input::Copied(outcome),
+                Some(_) = self.status_requests.join_next() => continue,
+                Some(joined) = self.state_sync_task.join_next() => match joined {
+                    Ok(outcome) => SyncInput::StateSyncEnded(outcome),
                     Err(error) => return Err(SyncFatal::Panic(error)),
                 },
-                Ok(()) = committed.changed() => Input::Committed(*committed.borrow_and_update()),
-                Ok(()) = height_seen.changed() => Input::Behind(*height_seen.borrow_and_update()),
+                Ok(()) = committed.changed() => SyncInput::Committed(*committed.borrow_and_update()),
+                Ok(()) = height_seen.changed() => SyncInput::LaterHeightSeen(*height_seen.borrow_and_update()),
                 Some(input) = inputs.recv() => input,
-                _ = ticker.tick(), if !self.state.is_at_rest() => Input::Tick,
+                _ = ticker.tick(), if !self.machine.is_idle() => SyncInput::Tick,
             };
             self.step(input);
         }
 
         // Wait for state sync, which reacts to the shutdown by saving what it has downloaded.
-        if let Some(Err(error)) = self.copying.join_next().await {
+        if let Some(Err(error)) = self.state_sync_task.join_next().await {
             return Err(SyncFatal::Panic(error));
         }
 
         // Wait for the batch that is being applied. Its thread cannot be stopped, and the store is
         // closed once this task has ended.
-        match self.applying.join_next().await {
+        match self.apply_task.join_next().await {
             Some(Ok(result)) => input_from_apply_result(result).map(|_| ()),
             Some(Err(error)) => Err(SyncFatal::Panic(error)),
             None => Ok(()),
@@ -421,47 +429,48 @@ impl Runner {
 
     /// Feeds an input to the state machine, performs the resulting actions, and publishes the
     /// status.
-    fn step(&mut self, input: Input) {
-        let now = self.started.elapsed();
-        if let Some(syncer) = &self.copier {
-            self.state.note_state(syncer.chain.lacks_state());
+    fn step(&mut self, input: SyncInput) {
+        let now = self.started_at.elapsed();
+        if let Some(syncer) = &self.state_syncer {
+            self.machine.set_lacks_state(syncer.chain.lacks_state());
         }
 
-        for action in self.state.step(now, input) {
+        for action in self.machine.step(now, input) {
             self.perform(action);
         }
         self.publish_status(now);
     }
 
-    fn perform(&mut self, action: Action) {
+    fn perform(&mut self, action: SyncAction) {
         match action {
-            Action::Request {
+            SyncAction::Request {
                 id,
                 peer,
                 from,
                 count,
             } => {
                 let source = self.sources.peer(peer);
-                self.requests
+                self.block_requests
                     .spawn(async move { (id, source.blocks(from, count).await) });
             }
-            Action::Apply(blocks) => {
+            SyncAction::Apply(blocks) => {
                 let applier = self.applier.clone();
-                self.applying.spawn_blocking(move || applier.apply(blocks));
+                self.apply_task
+                    .spawn_blocking(move || applier.apply(blocks));
             }
-            Action::Copy(peers) => {
-                if let Some(syncer) = self.copier.clone() {
+            SyncAction::StartStateSync(peers) => {
+                if let Some(syncer) = self.state_syncer.clone() {
                     let sources = self.sources.clone();
-                    let progress = self.copied.clone();
+                    let progress = self.state_sync_progress.clone();
                     let state_sync = syncer.run(sources, peers, progress, self.shutdown.clone());
-                    self.copying.spawn(state_sync);
+                    self.state_sync_task.spawn(state_sync);
                 }
             }
-            Action::Charge(peer, fault) => self.sources.peer(peer).charge(fault),
-            Action::Refresh(peer) => {
-                if self.refreshing.len() < MAX_PEERS {
+            SyncAction::ChargePeer(peer, fault) => self.sources.peer(peer).charge(fault),
+            SyncAction::RequestStatus(peer) => {
+                if self.status_requests.len() < MAX_PEERS {
                     let source = self.sources.peer(peer);
-                    self.refreshing.spawn(async move {
+                    self.status_requests.spawn(async move {
                         let _ = source.refresh().await;
                     });
                 }
@@ -471,15 +480,15 @@ impl Runner {
 
     /// Publishes the status if it has changed, and logs when syncing starts or stops.
     fn publish_status(&self, now: Duration) {
-        let mut status = self.state.status(now);
-        status.copied = *self.copied.borrow();
+        let mut status = self.machine.status(now);
+        status.state_sync_progress = *self.state_sync_progress.borrow();
 
         self.status.send_if_modified(|published| {
-            if published.syncing != status.syncing {
+            if published.is_syncing != status.is_syncing {
                 tracing::info!(
                     tip = status.tip.0,
                     target = status.target.0,
-                    syncing = status.syncing,
+                    syncing = status.is_syncing,
                     "sync"
                 );
             }
@@ -495,17 +504,17 @@ impl Runner {
 ///
 /// # Errors
 /// If the batch failed through no fault of the peer that sent it.
-fn input_from_apply_result(result: Result<Height, ApplyError>) -> Result<Input, SyncFatal> {
+fn input_from_apply_result(result: Result<Height, ApplyError>) -> Result<SyncInput, SyncFatal> {
     match result {
-        Ok(tip) => Ok(Input::Applied {
+        Ok(tip) => Ok(SyncInput::BatchApplied {
             tip,
-            refused: false,
+            has_invalid_block: false,
         }),
         Err(error) if error.is_peer_fault() => {
             tracing::warn!(%error, "rejected a block from a peer; requesting it from another");
-            Ok(Input::Applied {
+            Ok(SyncInput::BatchApplied {
                 tip: error.tip,
-                refused: true,
+                has_invalid_block: true,
             })
         }
         Err(error) => Err(error.into()),

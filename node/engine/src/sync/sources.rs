@@ -17,7 +17,7 @@ const MAX_ATTEMPTS: u32 = 20;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The future that resolves to a source's answer.
-pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, SourceError>> + Send + 'a>>;
+pub type SourceFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, SourceError>> + Send + 'a>>;
 
 /// The reason why a source gave no answer.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -39,24 +39,24 @@ pub trait Source: fmt::Display + Send + Sync {
 
     /// Returns up to `count` blocks from `first` on. An honest source sends only valid
     /// certificates.
-    fn blocks(&self, first: Height, count: u32) -> Answer<'_, Vec<SyncBlock>>;
+    fn blocks(&self, first: Height, count: u32) -> SourceFuture<'_, Vec<SyncBlock>>;
 
     /// Returns blocks like [`Self::blocks`], for backfill. Here even an honest source may pass on
     /// an invalid certificate, which it has not verified.
-    fn old_blocks(&self, first: Height, count: u32) -> Answer<'_, Vec<SyncBlock>> {
+    fn old_blocks(&self, first: Height, count: u32) -> SourceFuture<'_, Vec<SyncBlock>> {
         self.blocks(first, count)
     }
 
     /// Returns the stored receipts of up to `count` blocks from `first` on. The answer is empty if
     /// the source lacks the receipts of block `first`.
-    fn receipts(&self, first: Height, count: u32) -> Answer<'_, Vec<Bytes>>;
+    fn receipts(&self, first: Height, count: u32) -> SourceFuture<'_, Vec<Bytes>>;
 
     /// Answers an encoded [`SnapshotRequest`](axolotl_chain::SnapshotRequest). Returns `None` if
     /// the source does not serve what is requested.
-    fn state(&self, request: Bytes) -> Answer<'_, Option<Bytes>>;
+    fn state(&self, request: Bytes) -> SourceFuture<'_, Option<Bytes>>;
 
     /// Asks the source to report its head again.
-    fn refresh(&self) -> Answer<'_, ()> {
+    fn refresh(&self) -> SourceFuture<'_, ()> {
         Box::pin(async { Ok(()) })
     }
 
@@ -66,11 +66,11 @@ pub trait Source: fmt::Display + Send + Sync {
 
 /// A source, with the blocks that it offers.
 #[derive(Clone)]
-pub struct Offer {
+pub struct SourceOffer {
     /// The source to ask.
     pub source: Arc<dyn Source>,
     /// The blocks that the source holds, by its own unverified report.
-    pub holds: BlockRanges,
+    pub held_blocks: BlockRanges,
 }
 
 /// An upstream of a follower, which sync treats like a peer.
@@ -80,7 +80,7 @@ pub struct UpstreamOffer {
     pub source: Arc<dyn Source>,
     /// The oldest block and the epoch that the upstream reports. `None` while the upstream is
     /// unavailable.
-    pub claims: Option<(Height, Epoch)>,
+    pub oldest_and_epoch: Option<(Height, Epoch)>,
 }
 
 /// All sources of a node. Clones share them.
@@ -88,7 +88,7 @@ pub struct UpstreamOffer {
 pub struct Sources {
     network: Network,
     /// The readers of stored history.
-    stored: watch::Sender<Vec<Offer>>,
+    stored_history: watch::Sender<Vec<SourceOffer>>,
     upstreams: watch::Sender<BTreeMap<PublicKey, UpstreamOffer>>,
 }
 
@@ -97,14 +97,14 @@ impl Sources {
     pub fn new(network: Network) -> Self {
         Self {
             network,
-            stored: watch::Sender::default(),
+            stored_history: watch::Sender::default(),
             upstreams: watch::Sender::default(),
         }
     }
 
     /// Replaces the readers of [stored history](axolotl_chain::stored).
-    pub fn set_stored(&self, offers: Vec<Offer>) {
-        self.stored.send_replace(offers);
+    pub fn set_stored_history(&self, offers: Vec<SourceOffer>) {
+        self.stored_history.send_replace(offers);
     }
 
     /// Adds or updates an upstream. Sync identifies the upstream by `key`, as it does a peer.
@@ -125,9 +125,9 @@ impl Sources {
     }
 
     /// Returns the sources that are available now: peers, then upstreams, then stored history.
-    pub fn offers(&self) -> Vec<Offer> {
+    pub fn offers(&self) -> Vec<SourceOffer> {
         let peers = self.network.peers();
-        let stored_offers = self.stored.borrow().clone();
+        let stored_offers = self.stored_history.borrow().clone();
         let upstreams = self.upstreams.borrow().clone();
 
         // An offer has no upper bound, because a peer also serves the blocks that its log holds
@@ -137,17 +137,17 @@ impl Sources {
         let mut offers = Vec::new();
         for peer in peers.iter().filter(|peer| peer.connected) {
             if let Some(status) = &peer.status {
-                offers.push(Offer {
+                offers.push(SourceOffer {
                     source: self.peer(peer.key),
-                    holds: blocks_from(status.oldest),
+                    held_blocks: blocks_from(status.oldest),
                 });
             }
         }
         for upstream in upstreams.into_values() {
-            if let Some((oldest, _epoch)) = upstream.claims {
-                offers.push(Offer {
+            if let Some((oldest, _epoch)) = upstream.oldest_and_epoch {
+                offers.push(SourceOffer {
                     source: upstream.source,
-                    holds: blocks_from(oldest),
+                    held_blocks: blocks_from(oldest),
                 });
             }
         }
@@ -160,19 +160,19 @@ impl Sources {
         let upstreams = self.upstreams.borrow();
         upstreams
             .iter()
-            .filter(|(_, upstream)| upstream.claims.is_some())
+            .filter(|(_, upstream)| upstream.oldest_and_epoch.is_some())
             .map(|(key, _)| *key)
             .chain(self.network.connected())
             .collect()
     }
 
     /// Returns the epoch that a peer or upstream reports, or epoch 0 if it has reported none.
-    pub(super) fn epoch_of(&self, key: &PublicKey) -> Epoch {
+    pub(super) fn reported_epoch(&self, key: &PublicKey) -> Epoch {
         let upstream_report = self
             .upstreams
             .borrow()
             .get(key)
-            .and_then(|upstream| upstream.claims);
+            .and_then(|upstream| upstream.oldest_and_epoch);
         if let Some((_oldest, epoch)) = upstream_report {
             return epoch;
         }
@@ -187,11 +187,11 @@ impl Sources {
 
     /// Waits until a peer is connected, or an upstream is available. Returns `false` if the network
     /// shuts down first.
-    pub(super) async fn wait_for(&self, key: PublicKey) -> bool {
+    pub(super) async fn wait_until_connected(&self, key: PublicKey) -> bool {
         if self.upstreams.borrow().contains_key(&key) {
             let mut upstream_changes = self.upstreams.subscribe();
             return upstream_changes
-                .wait_for(|upstreams| upstreams[&key].claims.is_some())
+                .wait_for(|upstreams| upstreams[&key].oldest_and_epoch.is_some())
                 .await
                 .is_ok();
         }
@@ -216,9 +216,9 @@ impl fmt::Display for PeerSource {
 }
 
 /// Converts the future of a network request into the future that a [`Source`] returns.
-pub(crate) fn of_peer<'a, T>(
+pub(crate) fn into_source_future<'a, T>(
     request: impl Future<Output = Result<T, RequestError>> + Send + 'a,
-) -> Answer<'a, T> {
+) -> SourceFuture<'a, T> {
     Box::pin(async { Ok(request.await?) })
 }
 
@@ -227,25 +227,25 @@ impl Source for PeerSource {
         Some(self.key)
     }
 
-    fn blocks(&self, first: Height, count: u32) -> Answer<'_, Vec<SyncBlock>> {
-        of_peer(self.network.request_blocks(self.key, first, count))
+    fn blocks(&self, first: Height, count: u32) -> SourceFuture<'_, Vec<SyncBlock>> {
+        into_source_future(self.network.request_blocks(self.key, first, count))
     }
 
-    fn old_blocks(&self, first: Height, count: u32) -> Answer<'_, Vec<SyncBlock>> {
-        of_peer(self.network.request_old_blocks(self.key, first, count))
+    fn old_blocks(&self, first: Height, count: u32) -> SourceFuture<'_, Vec<SyncBlock>> {
+        into_source_future(self.network.request_old_blocks(self.key, first, count))
     }
 
-    fn receipts(&self, first: Height, count: u32) -> Answer<'_, Vec<Bytes>> {
-        of_peer(self.network.request_receipts(self.key, first, count))
+    fn receipts(&self, first: Height, count: u32) -> SourceFuture<'_, Vec<Bytes>> {
+        into_source_future(self.network.request_receipts(self.key, first, count))
     }
 
-    fn state(&self, request: Bytes) -> Answer<'_, Option<Bytes>> {
-        of_peer(self.network.request_snapshot(self.key, request))
+    fn state(&self, request: Bytes) -> SourceFuture<'_, Option<Bytes>> {
+        into_source_future(self.network.request_snapshot(self.key, request))
     }
 
-    fn refresh(&self) -> Answer<'_, ()> {
+    fn refresh(&self) -> SourceFuture<'_, ()> {
         // The answer can be dropped, because the network also delivers every status as an event.
-        of_peer(async { self.network.request_status(self.key).await.map(drop) })
+        into_source_future(async { self.network.request_status(self.key).await.map(drop) })
     }
 
     fn charge(&self, fault: Fault) {
@@ -258,7 +258,9 @@ impl Source for PeerSource {
 ///
 /// # Errors
 /// The error of the last attempt.
-pub async fn repeat_declined<'a, T>(request: impl Fn() -> Answer<'a, T>) -> Result<T, SourceError> {
+pub async fn retry_while_declined<'a, T>(
+    request: impl Fn() -> SourceFuture<'a, T>,
+) -> Result<T, SourceError> {
     let mut attempts = 1;
     loop {
         match request().await {

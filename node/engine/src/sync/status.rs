@@ -3,7 +3,7 @@
 use axolotl_common::Height;
 use axolotl_ledger::snapshot::Progress;
 
-use super::state::LAG_AT_ONCE;
+use super::machine::IMMEDIATE_FETCH_LAG_BLOCKS;
 
 /// The progress of sync.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -13,17 +13,19 @@ pub struct SyncStatus {
     /// Highest height that a peer reports, ignoring peers in back-off. Never below `tip`.
     pub target: Height,
     /// Whether the node is fetching blocks, is running state sync, or still has no state.
-    pub syncing: bool,
+    pub is_syncing: bool,
     /// Number of peers whose height is known.
-    pub peers: usize,
+    pub peer_count: usize,
     /// Progress of state sync, while it is running.
-    pub copied: Option<Progress>,
+    pub state_sync_progress: Option<Progress>,
 }
 
 impl SyncStatus {
     /// Returns whether the node knows the height of at least one peer and has caught up with all of
     /// them, except for the few blocks that consensus is about to deliver.
-    pub fn caught_up(&self) -> bool {
-        self.peers > 0 && !self.syncing && self.target.0 - self.tip.0 < LAG_AT_ONCE
+    pub fn is_caught_up(&self) -> bool {
+        self.peer_count > 0
+            && !self.is_syncing
+            && self.target.0 - self.tip.0 < IMMEDIATE_FETCH_LAG_BLOCKS
     }
 }

@@ -10,7 +10,7 @@ use axolotl_txpool::TxPoolError;
 use tokio::sync::mpsc;
 
 use super::Transactions;
-use crate::inbox_budget::{Charge, InboxBudget};
+use crate::inbox_budget::{InboxBudget, InboxReservation};
 
 /// Limit on the transactions that wait for a retry. Further ones are dropped here, but the nodes to
 /// which clients submitted them still hold them.
@@ -25,19 +25,19 @@ const RETRY_DELAYS: [Duration; 3] = [
     Duration::from_secs(1),
 ];
 
-/// The receiving end of [`Early`].
-pub(super) type Waiting = mpsc::Receiver<(Tx, Charge)>;
+/// The receiving end of [`EarlyTxQueue`].
+pub(super) type EarlyTxReceiver = mpsc::Receiver<(Tx, InboxReservation)>;
 
 /// The sending end of the queue of transactions to retry.
 #[derive(Clone)]
-pub(super) struct Early {
-    queue: mpsc::Sender<(Tx, Charge)>,
+pub(super) struct EarlyTxQueue {
+    queue: mpsc::Sender<(Tx, InboxReservation)>,
     budget: InboxBudget,
 }
 
-impl Early {
+impl EarlyTxQueue {
     /// Creates the queue, and returns both of its ends.
-    pub(super) fn new() -> (Self, Waiting) {
+    pub(super) fn new() -> (Self, EarlyTxReceiver) {
         let (queue, receiver) = mpsc::channel(QUEUE_CAPACITY);
         let budget = InboxBudget::new(MAX_QUEUED_BYTES);
         (Self { queue, budget }, receiver)
@@ -45,9 +45,9 @@ impl Early {
 
     /// Queues a transaction that the pool has refused, if the next block may make it valid and the
     /// queue has room.
-    pub(super) fn offer(&self, tx: Tx, refusal: &TxPoolError) {
+    pub(super) fn queue_if_retryable(&self, tx: Tx, refusal: &TxPoolError) {
         if is_worth_retrying(refusal)
-            && let Some(reservation) = self.budget.charge(tx.raw().len())
+            && let Some(reservation) = self.budget.reserve(tx.raw().len())
         {
             drop(self.queue.try_send((tx, reservation)));
         }
@@ -66,7 +66,7 @@ fn is_worth_retrying(refusal: &TxPoolError) -> bool {
 }
 
 /// Retries the queued transactions, and drops those that the pool still refuses at the last retry.
-pub(super) async fn retry(handle: Transactions, mut queue: Waiting) {
+pub(super) async fn retry(handle: Transactions, mut queue: EarlyTxReceiver) {
     let mut batch = Vec::new();
     while queue.recv_many(&mut batch, QUEUE_CAPACITY).await > 0 {
         for delay in RETRY_DELAYS {
@@ -76,7 +76,7 @@ pub(super) async fn retry(handle: Transactions, mut queue: Waiting) {
             let handle = handle.clone();
             let still_early = tokio::task::spawn_blocking(move || {
                 batch.retain(|(tx, _reservation)| {
-                    let result = handle.pool(tx.clone());
+                    let result = handle.add_to_pool(tx.clone());
                     result.is_err_and(|refusal| is_worth_retrying(&refusal))
                 });
                 batch

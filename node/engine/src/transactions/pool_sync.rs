@@ -13,8 +13,8 @@ use axolotl_network::{BlocksReply, Fault};
 use axolotl_txpool::DropReason;
 use tokio::time::{error::Elapsed, timeout};
 
-use super::{Content, Transactions};
-use crate::sync::{SourceError, of_peer, repeat_declined};
+use super::{PeerBatchOutcome, Transactions};
+use crate::sync::{SourceError, into_source_future, retry_while_declined};
 
 /// Limit on the transactions in a page.
 const MAX_PAGE_TRANSACTIONS: usize = 1_024;
@@ -31,20 +31,20 @@ const POOL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A request for the page that starts at this sender and nonce. Pages are sorted by both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, RlpEncodable, RlpDecodable)]
-struct Cursor {
+struct PoolPageCursor {
     sender: [u8; 20],
     nonce: u64,
 }
 
-/// A part of a peer's pool, sent in answer to a [`Cursor`].
+/// A part of a peer's pool, sent in answer to a [`PoolPageCursor`].
 #[derive(Debug, PartialEq, Eq, RlpEncodable, RlpDecodable)]
 #[rlp(trailing)]
-struct Page {
+struct PoolPage {
     /// Height of the peer's head, whose state allows the transactions.
-    height: u64,
+    head_height: u64,
     transactions: Vec<Bytes>,
     /// Where the next page starts. `None` on the last page.
-    next: Option<Cursor>,
+    next_cursor: Option<PoolPageCursor>,
 }
 
 /// The reason why a peer's pool was not fetched completely.
@@ -73,7 +73,7 @@ pub fn serve(handle: &Transactions, request: &[u8], reply: BlocksReply) {
 }
 
 /// Returns the page of this node's pool that starts at a cursor.
-fn page_at(handle: &Transactions, Cursor { sender, nonce }: Cursor) -> Page {
+fn page_at(handle: &Transactions, PoolPageCursor { sender, nonce }: PoolPageCursor) -> PoolPage {
     // Read one more transaction than fits, to learn where the next page starts.
     let candidates = handle
         .txpool
@@ -90,10 +90,10 @@ fn page_at(handle: &Transactions, Cursor { sender, nonce }: Cursor) -> Page {
     }
 
     let first_left_out = candidates.get(transactions.len());
-    Page {
-        height: handle.chain.head().header.number,
+    PoolPage {
+        head_height: handle.chain.head().header.number,
         transactions,
-        next: first_left_out.map(|tx| Cursor {
+        next_cursor: first_left_out.map(|tx| PoolPageCursor {
             sender: tx.sender().into_array(),
             nonce: tx.nonce(),
         }),
@@ -107,7 +107,7 @@ fn page_at(handle: &Transactions, Cursor { sender, nonce }: Cursor) -> Page {
 ///
 /// # Errors
 /// If the pool was not fetched completely. The transactions that have arrived stay in the pool.
-pub async fn copy(
+pub async fn fetch_pool(
     handle: &Transactions,
     peer: PublicKey,
     is_peer_leaving: bool,
@@ -127,12 +127,12 @@ async fn fetch_all_pages(
     peer: PublicKey,
     is_peer_leaving: bool,
 ) -> Result<(), PoolSyncError> {
-    let mut next_cursor = Some(Cursor::default());
+    let mut next_cursor = Some(PoolPageCursor::default());
     while let Some(cursor) = next_cursor {
         let Some(page) = timeout(PAGE_TIMEOUT, fetch_page(handle, peer, cursor)).await?? else {
             break;
         };
-        next_cursor = page.next;
+        next_cursor = page.next_cursor;
 
         let handle = handle.clone();
         let add_task = tokio::task::spawn_blocking(move || {
@@ -148,11 +148,12 @@ async fn fetch_all_pages(
 async fn fetch_page(
     handle: &Transactions,
     peer: PublicKey,
-    cursor: Cursor,
-) -> Result<Option<Page>, PoolSyncError> {
+    cursor: PoolPageCursor,
+) -> Result<Option<PoolPage>, PoolSyncError> {
     let request = alloy_rlp::encode(cursor);
     let Some(answer) =
-        repeat_declined(|| of_peer(handle.network.request_pool(peer, &request))).await?
+        retry_while_declined(|| into_source_future(handle.network.request_pool(peer, &request)))
+            .await?
     else {
         return Ok(None);
     };
@@ -162,7 +163,7 @@ async fn fetch_page(
     if !page.transactions.is_empty() {
         let mut heads = handle.chain.subscribe();
         heads
-            .wait_for(|head| head.header.number >= page.height)
+            .wait_for(|head| head.header.number >= page.head_height)
             .await
             .map_err(|_| PoolSyncError::Stopping)?;
     }
@@ -170,11 +171,11 @@ async fn fetch_page(
 }
 
 /// Decodes a page. Returns `None` if it is malformed or exceeds a limit.
-fn decode_page(encoded: &[u8]) -> Option<Page> {
+fn decode_page(encoded: &[u8]) -> Option<PoolPage> {
     if encoded.len() > MAX_ENCODED_PAGE_BYTES {
         return None;
     }
-    let page: Page = alloy_rlp::decode_exact(encoded).ok()?;
+    let page: PoolPage = alloy_rlp::decode_exact(encoded).ok()?;
     (page.transactions.len() <= MAX_PAGE_TRANSACTIONS).then_some(page)
 }
 
@@ -194,14 +195,14 @@ fn add_page_to_pool(
         )
     });
 
-    match handle.take(&transactions) {
-        Content::Malformed => return Err(PoolSyncError::Malformed),
-        Content::New(new_hashes) if is_peer_leaving => {
+    match handle.add_batch_to_pool(&transactions) {
+        PeerBatchOutcome::Malformed => return Err(PoolSyncError::Malformed),
+        PeerBatchOutcome::Added(new_hashes) if is_peer_leaving => {
             for hash in &new_hashes {
                 handle.txpool.adopt(hash);
             }
         }
-        Content::New(_) | Content::Known => {}
+        PeerBatchOutcome::Added(_) | PeerBatchOutcome::NothingNew => {}
     }
     Ok(())
 }

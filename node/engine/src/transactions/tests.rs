@@ -49,14 +49,17 @@ async fn a_transaction_that_arrives_before_its_funding_block_is_pooled_on_retry(
     let directory = tempfile::tempdir().unwrap();
     let (handle, tasks) = start(directory.path()).await;
     let (first, mut pooled) = (call(20, 0).sign(), handle.txpool.subscribe_new());
-    assert_eq!(handle.take(&[first.raw().clone()]), Content::Known);
+    assert_eq!(
+        handle.add_batch_to_pool(&[first.raw().clone()]),
+        PeerBatchOutcome::NothingNew
+    );
     append(
         &handle.chain,
         vec![Call::transfer(0, 0, first.sender(), 10_u128.pow(17)).sign()],
         Vec::new(),
     );
     handle.chain.publish().unwrap();
-    tokio::spawn(early::retry(handle.clone(), tasks.early));
+    tokio::spawn(early::retry(handle.clone(), tasks.retry_queue));
     let pooled = tokio::time::timeout(Duration::from_secs(30), pooled.recv()).await;
     assert_eq!(pooled.unwrap().unwrap().hash(), first.hash());
 
@@ -78,30 +81,36 @@ async fn a_batch_is_relayed_only_for_a_transaction_that_is_new() {
     let [first, second, unfunded] = calls.each_ref().map(|tx| tx.raw().clone());
     let [first_new, second_new] = [0, 1].map(|place| vec![calls[place].hash()]);
     assert_eq!(
-        handle.take(std::slice::from_ref(&first)),
-        Content::New(first_new.clone())
+        handle.add_batch_to_pool(std::slice::from_ref(&first)),
+        PeerBatchOutcome::Added(first_new.clone())
     );
-    assert_eq!(handle.take(std::slice::from_ref(&first)), Content::Known);
     assert_eq!(
-        handle.take(&[unfunded]),
-        Content::Known,
+        handle.add_batch_to_pool(std::slice::from_ref(&first)),
+        PeerBatchOutcome::NothingNew
+    );
+    assert_eq!(
+        handle.add_batch_to_pool(&[unfunded]),
+        PeerBatchOutcome::NothingNew,
         "the pool does not take it"
     );
     assert_eq!(
-        handle.take(&[first.clone(), second]),
-        Content::New(second_new.clone())
+        handle.add_batch_to_pool(&[first.clone(), second]),
+        PeerBatchOutcome::Added(second_new.clone())
     );
     let garbage = Bytes::from_static(&[2, 0xc0]);
-    assert_eq!(handle.take(&[first, garbage]), Content::Malformed);
+    assert_eq!(
+        handle.add_batch_to_pool(&[first, garbage]),
+        PeerBatchOutcome::Malformed
+    );
 
     // Relayed only while it waits for a block.
-    assert!(handle.any_waits(&first_new) && handle.any_waits(&second_new));
+    assert!(handle.is_any_in_pool(&first_new) && handle.is_any_in_pool(&second_new));
     let next = |_| SenderState {
         nonce: 1,
         ..SenderState::default()
     };
     txpool.on_block(&calls[..1], &next, 0);
-    assert!(!handle.any_waits(&first_new) && handle.any_waits(&second_new));
+    assert!(!handle.is_any_in_pool(&first_new) && handle.is_any_in_pool(&second_new));
 }
 
 #[test]
@@ -117,7 +126,7 @@ fn the_interval_between_gossip_batches_grows_with_the_load() {
         // 200, 400 and 17,000 a second.
         (4, 20, 15),
         (12, 30, 30),
-        (BATCH_COUNT_MAX, 30, 30),
+        (MAX_BATCH_TRANSACTIONS, 30, 30),
     ] {
         let interval = batch_interval(count, ms(gathered));
         assert_eq!(interval, ms(expected), "{count} in {gathered} ms");
@@ -178,8 +187,8 @@ fn journaled_transactions_are_readmitted_deferred_or_refused_by_the_next_blocks_
         .map(|tx| tx.hash())
         .collect();
     assert_eq!(queued, [ahead.hash()], "behind a gap it waits");
-    assert_eq!(readmission.refused, 3);
-    assert_eq!(readmission.later, [Arc::clone(&unfunded)]);
+    assert_eq!(readmission.refused_count, 3);
+    assert_eq!(readmission.deferred, [Arc::clone(&unfunded)]);
 
     // The blocks that this node missed bring the account its balance.
     let funds = Call {
@@ -189,6 +198,6 @@ fn journaled_transactions_are_readmitted_deferred_or_refused_by_the_next_blocks_
     };
     append(&chain, vec![funds.sign()], Vec::new());
     chain.publish().unwrap();
-    readmission.admit(&chain, &txpool);
-    assert!(in_pool(&unfunded) && readmission.later.is_empty());
+    readmission.admit_deferred(&chain, &txpool);
+    assert!(in_pool(&unfunded) && readmission.deferred.is_empty());
 }

@@ -146,7 +146,7 @@ impl Call {
             &limit,
         );
         let estimate = estimate.map_err(|error| match error {
-            CallError::Interrupted if limit.cpu.left() < limit.until_deadline() => RpcError::server(format!(
+            CallError::Interrupted if limit.cpu.remaining() < limit.until_deadline() => RpcError::server(format!(
                 "execution aborted: a transaction may take at most {} s of CPU time and load {} MiB of code; split the work",
                 MAX_TRANSACTION_TIME.as_secs(),
                 MAX_LOADED_CODE_BYTES >> 20
@@ -271,7 +271,7 @@ impl<'a> EstimateLimit<'a> {
 
 impl TimeLimit for EstimateLimit<'_> {
     fn left(&self) -> Option<Duration> {
-        Some(self.cpu.left().min(self.until_deadline()))
+        Some(self.cpu.remaining().min(self.until_deadline()))
     }
 
     fn is_optional(&self) -> bool {

@@ -2,7 +2,7 @@ use std::fmt;
 
 use alloy_primitives::Bytes;
 use axolotl_common::{BlockProof, BlockRanges, CommitCertificate, Epoch, Hash, PublicKey, Round};
-use axolotl_engine::sync::Answer;
+use axolotl_engine::sync::SourceFuture;
 use axolotl_network::SyncBlock;
 
 use super::*;
@@ -21,23 +21,23 @@ impl Source for Named {
         (self.0 < 100).then_some(PublicKey([self.0; 32]))
     }
 
-    fn blocks(&self, _: Height, _: u32) -> Answer<'_, Vec<SyncBlock>> {
+    fn blocks(&self, _: Height, _: u32) -> SourceFuture<'_, Vec<SyncBlock>> {
         unreachable!("the planner asks nobody")
     }
 
-    fn receipts(&self, _: Height, _: u32) -> Answer<'_, Vec<Bytes>> {
+    fn receipts(&self, _: Height, _: u32) -> SourceFuture<'_, Vec<Bytes>> {
         unreachable!("the planner asks nobody")
     }
 
-    fn state(&self, _: Bytes) -> Answer<'_, Option<Bytes>> {
+    fn state(&self, _: Bytes) -> SourceFuture<'_, Option<Bytes>> {
         unreachable!("the planner asks nobody")
     }
 }
 
-fn offer(name: u8, first: u64) -> Offer {
-    Offer {
+fn offer(name: u8, first: u64) -> SourceOffer {
+    SourceOffer {
         source: Arc::new(Named(name)),
-        holds: BlockRanges::of(Height(first), Height(u64::MAX)),
+        held_blocks: BlockRanges::of(Height(first), Height(u64::MAX)),
     }
 }
 
@@ -52,7 +52,11 @@ struct Run {
 }
 
 impl Run {
-    fn of(top: u64, offers: &[Offer], answer: impl Fn(&Chunk) -> Result<usize, Miss>) -> Self {
+    fn of(
+        top: u64,
+        offers: &[SourceOffer],
+        answer: impl Fn(&Chunk) -> Result<usize, Miss>,
+    ) -> Self {
         let mut run = Self {
             planner: Planner::new(0, None),
             top,
@@ -67,7 +71,7 @@ impl Run {
         run
     }
 
-    fn round(&mut self, offers: &[Offer], answer: &impl Fn(&Chunk) -> Result<usize, Miss>) {
+    fn round(&mut self, offers: &[SourceOffer], answer: &impl Fn(&Chunk) -> Result<usize, Miss>) {
         (self.now, self.rounds) = (self.now + Duration::from_millis(100), self.rounds + 1);
         for chunk in self
             .planner
@@ -98,8 +102,8 @@ impl Run {
     }
 }
 
-fn block(bytes: usize) -> Replacement {
-    Replacement {
+fn block(bytes: usize) -> UnverifiedBlock {
+    UnverifiedBlock {
         block: vec![0; bytes].into(),
         proof: BlockProof::from(CommitCertificate {
             epoch: Epoch(0),

@@ -17,31 +17,31 @@ use super::Cluster;
 use crate::{
     Now,
     kernel::{
-        fleet::backoff::Urgency,
+        fleet::backoff::RestartUrgency,
         handlers::{
             heartbeats, misconduct,
-            registration::{self, Caller},
+            registration::{self, RegistrationCaller},
         },
         observe::*,
     },
     planning,
     types::{
-        effect::{Moment, Output},
-        instance::{Exit, Instance, InstanceOrigin, ManagedRecord},
+        effect::{Moment, TurnOutput},
+        instance::{Instance, InstanceExit, InstanceOrigin, ManagedRecord},
         node::NodeRecord,
-        reason::Removal,
+        reason::RemovalReason,
         refusal::CallRefusal,
-        rights::{Grant, Standing},
-        rules::Rules,
-        stored::Stored,
+        rights::{SeatApproval, TokenGrant},
+        rules::ClusterRules,
+        stored::StoreContents,
     },
     views::status,
 };
 
 pub(crate) const AT: Now = Duration::from_secs(100);
 
-pub(crate) fn output() -> Output {
-    Output::new(
+pub(crate) fn output() -> TurnOutput {
+    TurnOutput::new(
         Moment {
             now: Now::ZERO,
             wall_ms: 0,
@@ -65,7 +65,7 @@ pub(crate) fn manage(state: &mut Cluster, number: u64) -> NodeId {
         public_rpc_url: None,
         machine: None,
     };
-    state.kernel.fleet.spawned(instance, &mut output());
+    state.kernel.fleet.note_spawned(instance, &mut output());
     node
 }
 
@@ -106,12 +106,16 @@ pub(crate) fn state_owned_by(owners: &[Founder], origin: u64, n: u8, timing: &Ti
     let record = document
         .first_epoch_record()
         .sign(&document.chain(), &key(99));
-    let mut state =
-        Cluster::restored(Stored::default(), &Rules::for_validators(n.into()), 0).unwrap();
+    let mut state = Cluster::restored(
+        StoreContents::default(),
+        &ClusterRules::for_validators(n.into()),
+        0,
+    )
+    .unwrap();
     state
         .kernel
         .membership
-        .form(document, record, &mut output());
+        .store_genesis(document, record, &mut output());
     for i in 1..=n + 1 {
         state
             .kernel
@@ -211,7 +215,7 @@ fn a_falsely_high_reported_height_does_not_keep_a_learner_from_counting_as_caugh
     }
     let level = |state: &Cluster| {
         state.kernel.nodes.all()[&NodeId::numbered(5)]
-            .live
+            .volatile
             .caught_up_since
             .is_some()
     };
@@ -237,9 +241,17 @@ fn a_validator_counts_as_recently_seen_for_a_while_after_it_or_a_peer_reports_it
     ];
     for (seconds, expected) in table {
         let observed = snapshot::observe(&state.kernel, at(seconds), None);
-        let lately: Vec<bool> = observed.seats.iter().map(|seat| seat.lately).collect();
+        let lately: Vec<bool> = observed
+            .seats
+            .iter()
+            .map(|seat| seat.has_recent_report)
+            .collect();
         assert_eq!(lately, expected, "after {seconds} s");
-        assert_eq!(observed.voting(), 4, "none has failed after {seconds} s");
+        assert_eq!(
+            observed.voting_count(),
+            4,
+            "none has failed after {seconds} s"
+        );
     }
 }
 
@@ -296,8 +308,8 @@ pub(crate) fn beat_of(
         .nodes
         .by_key(&key(i).public())
         .unwrap()
-        .live
-        .beat
+        .volatile
+        .last_heartbeat
         .clone()
         .unwrap();
     beat.seq += 1;
@@ -324,7 +336,7 @@ fn a_broken_link_between_validators_is_shown_at_the_one_that_reports_it() {
 }
 
 fn review(state: &mut Cluster, now: Now) -> Vec<(String, bool)> {
-    let verdicts = state.kernel.verdicts(now);
+    let verdicts = state.kernel.liveness_verdicts(now);
     let changes = misconduct::review_votes(&mut state.kernel, now, &verdicts);
     let describe = |change: crate::kernel::handlers::misconduct::SilenceChange| {
         (change.label.to_string(), change.silence.is_some())
@@ -362,16 +374,23 @@ fn a_validator_with_missing_votes_is_flagged_and_not_counted_but_not_yet_replace
     let status = status::status(&state, AT, crate::views::status::Overview::default());
     assert!(status.consensus_possible && status.healthy_nodes == 4);
     let observed = snapshot::observe(&state.kernel, AT, None);
-    assert_eq!((observed.voting(), observed.voting_lately()), (3, 3));
+    assert_eq!(
+        (observed.voting_count(), observed.recently_voting_count()),
+        (3, 3)
+    );
     let silent: Vec<bool> = observed
         .seats
         .iter()
-        .map(|seat| seat.silence.is_some())
+        .map(|seat| seat.lost_votes.is_some())
         .collect();
     assert_eq!(silent, [false, false, false, true]);
     let plan = planning::plan(&mut state, AT, None);
     assert_eq!(plan.actions, [], "nothing is done about it yet");
-    let shown: Vec<String> = plan.shown().iter().map(ToString::to_string).collect();
+    let shown: Vec<String> = plan
+        .status_notices()
+        .iter()
+        .map(ToString::to_string)
+        .collect();
     assert_eq!(
         shown,
         ["node4: its votes do not reach the other validators"]
@@ -396,7 +415,10 @@ fn a_validator_with_missing_votes_is_flagged_and_not_counted_but_not_yet_replace
     let now = AT + Duration::from_secs(1);
     assert_eq!(review(&mut state, now), [("node4".to_owned(), false)]);
     assert_eq!(votes_shown(&state, now, 4), (true, None));
-    assert_eq!(snapshot::observe(&state.kernel, now, None).voting(), 4);
+    assert_eq!(
+        snapshot::observe(&state.kernel, now, None).voting_count(),
+        4
+    );
 }
 
 #[test]
@@ -442,8 +464,8 @@ fn a_heartbeat_with_more_vote_reports_than_the_maximum_of_validators_is_refused(
         .nodes
         .by_key(&key(1).public())
         .unwrap()
-        .live
-        .beat
+        .volatile
+        .last_heartbeat
         .clone()
         .unwrap();
     let report = VoteReport {
@@ -472,7 +494,7 @@ fn proposal_faults_are_shown_as_other_validators_report_them() {
     }
     let last_beat = |state: &Cluster, i: u8| {
         let node = state.kernel.nodes.by_key(&key(i).public()).unwrap();
-        node.live.beat.clone().unwrap().1
+        node.volatile.last_heartbeat.clone().unwrap().1
     };
     let report = |other: u8, invalid, not_in_time| ProposalFaultReport {
         validator: key(other).public(),
@@ -524,19 +546,19 @@ fn a_silent_instance_is_not_removed_while_a_validator_has_no_known_instance() {
     }
     let useless = |state: &Cluster| {
         let observed = snapshot::observe(&state.kernel, AT, None);
-        let place = observed.places.iter().find(|place| place.number == 6);
-        place.unwrap().useless
+        let place = observed.instances.iter().find(|place| place.number == 6);
+        place.unwrap().removal_reason
     };
     // The store knows of no instance that runs validator 4: it may be the one that is not heard.
     assert_eq!(useless(&state), None);
     manage(&mut state, 4);
-    assert_eq!(useless(&state), Some(Removal::Silent));
+    assert_eq!(useless(&state), Some(RemovalReason::Silent));
 }
 
 #[test]
 fn a_validator_missing_from_a_restored_store_is_not_treated_as_surplus() {
     let mut state = state(4);
-    state.kernel.fleet.enable();
+    state.kernel.fleet.enable_runtime();
     let record = ManagedRecord::new(4, InstanceOrigin::Registry);
     let label = record.label.clone();
     state.kernel.fleet.put(vec![record], &mut output());
@@ -544,9 +566,9 @@ fn a_validator_missing_from_a_restored_store_is_not_treated_as_surplus() {
     state.kernel.nodes.forget(&label);
     let observed = snapshot::observe(&state.kernel, AT, None);
     let place = observed
-        .places
+        .instances
         .first()
-        .map(|place| (place.member, place.useless));
+        .map(|place| (place.has_or_gets_seat, place.removal_reason));
     assert_eq!(place, Some((true, None)));
     assert!(observed.candidates.iter().all(|one| one.label != label));
 }
@@ -570,7 +592,7 @@ fn a_recovery_waits_for_restarts_that_the_exit_veto_does_not_cover() {
         let now = Duration::from_secs(second);
         beat(&mut state, now, 1, 9);
         beat(&mut state, now, 2, 9);
-        let seen = snapshot::seen(&state.kernel, now, None).unwrap();
+        let seen = snapshot::recovery_view(&state.kernel, now, None).unwrap();
         assert_eq!(
             seen.awaits_restarts, expected,
             "{exit_veto_ms:?} at {second} s"
@@ -583,11 +605,13 @@ fn a_recovery_waits_for_restarts_that_the_exit_veto_does_not_cover() {
 fn a_node_that_is_restarted_for_an_upgrade_stays_a_candidate() {
     let mut state = state(4);
     let label = manage(&mut state, 5);
-    state.kernel.fleet.stop(&label);
-    state
-        .kernel
-        .fleet
-        .exited(&label, Exit::Clean, Urgency::Learner, &mut output());
+    state.kernel.fleet.mark_stopping(&label);
+    state.kernel.fleet.note_exit(
+        &label,
+        InstanceExit::Clean,
+        RestartUrgency::Learner,
+        &mut output(),
+    );
     let candidates = |state: &Cluster| {
         let candidates = snapshot::observe(&state.kernel, AT, None)
             .candidates
@@ -596,7 +620,7 @@ fn a_node_that_is_restarted_for_an_upgrade_stays_a_candidate() {
     };
     assert_eq!(candidates(&state), std::slice::from_ref(&label));
     state.kernel.fleet.update(&label, &mut output(), |record| {
-        record.removing = Some(Removal::Surplus);
+        record.removing = Some(RemovalReason::Surplus);
     });
     assert!(candidates(&state).is_empty());
 }
@@ -622,8 +646,8 @@ fn a_validator_missing_from_the_store_registers_under_its_label_in_the_epoch_rec
         zone: None,
         versions: Versions::default(),
     };
-    for grant in [None, Some(Grant::Instance(NodeId::numbered(2)))] {
-        let caller = Caller {
+    for grant in [None, Some(TokenGrant::Instance(NodeId::numbered(2)))] {
+        let caller = RegistrationCaller {
             key: key(3).public(),
             counter: 1,
             grant,
@@ -638,8 +662,8 @@ fn a_validator_missing_from_the_store_registers_under_its_label_in_the_epoch_rec
 #[test]
 fn an_unapproved_nodes_report_does_not_keep_a_silent_validator_from_failing() {
     for (standing, expected) in [
-        (Standing::Undecided, NodeState::Failed),
-        (Standing::Approved, NodeState::Unreachable),
+        (SeatApproval::Undecided, NodeState::Failed),
+        (SeatApproval::Approved, NodeState::Unreachable),
     ] {
         let mut state = state(4);
         state
@@ -649,11 +673,11 @@ fn an_unapproved_nodes_report_does_not_keep_a_silent_validator_from_failing() {
             .get_mut(&NodeId::numbered(5))
             .unwrap()
             .record
-            .standing = standing;
+            .approval = standing;
         beat(&mut state, AT, 4, 1);
         beat_reaching(&mut state, AT * 2, 5, 1, &[4]);
         assert_eq!(
-            state.kernel.verdicts(AT * 2)[&NodeId::numbered(4)].state,
+            state.kernel.liveness_verdicts(AT * 2)[&NodeId::numbered(4)].state,
             expected
         );
     }

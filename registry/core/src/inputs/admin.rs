@@ -20,9 +20,9 @@ use crate::{
         cluster_event::ClusterEvent,
         effect::{Moment, Outcome},
         instance::Instance,
-        node::Leaving,
+        node::DepartureKind,
         refusal::CallRefusal,
-        rights::{Standing, ValidatorToken},
+        rights::{SeatApproval, ValidatorToken},
     },
 };
 
@@ -62,11 +62,11 @@ impl AdminInputs<'_> {
         &mut self,
         at: Moment,
         label: &NodeId,
-        standing: Standing,
+        standing: SeatApproval,
     ) -> Outcome<Result<PlanResponse, CallError>> {
         self.core.turn(at, |core, out| {
-            let decided = core.operator(out).decide(label, standing)?;
-            core.registrar(out).form_if_ready()?;
+            let decided = core.operator(out).set_approval(label, standing)?;
+            core.registrar(out).form_genesis_if_ready()?;
             Ok(decided)
         })
     }
@@ -96,10 +96,11 @@ impl AdminInputs<'_> {
         &mut self,
         at: Moment,
         label: &NodeId,
-        how: Leaving,
+        how: DepartureKind,
     ) -> Outcome<Result<PlanResponse, CallError>> {
-        self.core
-            .turn(at, |core, out| core.operator(out).leave(label, how))
+        self.core.turn(at, |core, out| {
+            core.operator(out).drain_or_delete(label, how)
+        })
     }
 
     /// `POST /nodes/{id}/prune`: releases the data of a removed node.
@@ -146,7 +147,7 @@ impl AdminInputs<'_> {
                 Some(check) => requests::begin(&check, request, at.wall_ms)?,
                 None => return Err(CallRefusal::StillForming.into()),
             };
-            Ok(core.operator(out).maintain(decided))
+            Ok(core.operator(out).apply_maintenance(decided))
         })
     }
 
@@ -158,14 +159,14 @@ impl AdminInputs<'_> {
     ) -> Outcome<PlanResponse> {
         self.core.turn(at, |core, out| {
             let decided = requests::end(&core.cluster, request);
-            core.operator(out).maintain(decided)
+            core.operator(out).apply_maintenance(decided)
         })
     }
 
     /// Replaces the token with which any node may connect.
     pub fn rotate_join_token(&mut self, at: Moment, fresh: TokenId) -> Outcome<()> {
         self.core.turn(at, |core, out| {
-            core.cluster.kernel.tokens.rotate(fresh, out);
+            core.cluster.kernel.tokens.rotate_join_token(fresh, out);
         })
     }
 
@@ -199,7 +200,8 @@ impl AdminInputs<'_> {
         request: &RecoverRequest,
         fresh: StartId,
     ) -> Outcome<Result<Notice, CallError>> {
-        self.core
-            .turn(at, |core, out| core.healing(out).grant(request, fresh))
+        self.core.turn(at, |core, out| {
+            core.healing(out).on_operator_decision(request, fresh)
+        })
     }
 }

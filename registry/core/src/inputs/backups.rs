@@ -5,7 +5,7 @@ use axolotl_common::registry_api::{ArchiveProgress, BackupSuccess, DisownRequest
 use super::Core;
 use crate::{
     features::backups,
-    kernel::{frontier, frontier_sources::archives::Archives},
+    kernel::{frontier, frontier_sources::archives::ArchiveReports},
     types::{
         call::CallError,
         effect::{Moment, Outcome},
@@ -60,7 +60,7 @@ impl BackupInputs<'_> {
     /// `DELETE /backup/archives`.
     pub fn forget_archives(&mut self, at: Moment) -> Outcome<()> {
         self.core.turn(at, |core, out| {
-            core.cluster.kernel.archives = Archives::default();
+            core.cluster.kernel.archives = ArchiveReports::default();
             core.cluster.backups.forget_archives(out);
         })
     }

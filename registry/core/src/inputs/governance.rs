@@ -8,7 +8,7 @@ use axolotl_common::{
 
 use super::Core;
 use crate::{
-    kernel::handlers::{endorsing, proposals::Proposer},
+    kernel::handlers::{endorsing, proposals::ProposalHandler},
     types::{
         call::CallError,
         cluster_event::ClusterEvent,
@@ -73,19 +73,19 @@ impl GovernanceInputs<'_> {
     fn propose_with(
         &mut self,
         at: Moment,
-        sign: impl FnOnce(&mut Proposer<'_>) -> Result<ClusterEvent, CallRefusal>,
+        sign: impl FnOnce(&mut ProposalHandler<'_>) -> Result<ClusterEvent, CallRefusal>,
     ) -> Outcome<Result<PlanResponse, CallError>> {
         self.core.turn(at, |core, out| {
             if !core.may_act(at.now) {
                 return Err(CallRefusal::ValidatorsChange.into());
             }
 
-            let decided = sign(&mut Proposer {
+            let decided = sign(&mut ProposalHandler {
                 state: &mut core.cluster.kernel,
                 settings: &core.settings,
                 out,
             })?;
-            Ok(core.operator(out).plan_response(&decided))
+            Ok(core.operator(out).announce_decision(&decided))
         })
     }
 }

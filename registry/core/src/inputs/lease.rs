@@ -32,16 +32,16 @@ impl LeaseInputs<'_> {
         named: Option<Ballot>,
     ) -> Outcome<Result<Option<Ballot>, CallError>> {
         self.core.turn(at, |core, out| {
-            let was_lapsed = core.cluster.kernel.lapsed(at.now).is_some();
-            core.cluster.kernel.leased_until = until;
-            if core.cluster.kernel.lapsed(at.now).is_some() {
+            let was_lapsed = core.cluster.kernel.lease_fence(at.now).is_some();
+            core.cluster.kernel.lease_expires_at = until;
+            if core.cluster.kernel.lease_fence(at.now).is_some() {
                 return Ok(None);
             }
 
             if was_lapsed {
                 out.push(Effect::Replan);
                 // Nodes may have registered while the lease had lapsed.
-                core.registrar(out).form_if_ready()?;
+                core.registrar(out).form_genesis_if_ready()?;
             }
 
             let chain = core.cluster.kernel.membership.chain();

@@ -15,12 +15,12 @@ use crate::{
     features::history::{self, restoration},
     kernel::handlers::{
         refused,
-        streams::{ControlStream, Sent},
+        streams::{ControlStream, SentDirectives},
     },
     types::{
-        call::{CallError, Signed},
+        call::{CallError, VerifiedCaller},
         effect::{Moment, Outcome},
-        node::Leaving,
+        node::DepartureKind,
         refusal::CallRefusal,
     },
 };
@@ -36,7 +36,7 @@ impl NodeInputs<'_> {
     pub fn register(
         &mut self,
         at: Moment,
-        signed: Signed,
+        signed: VerifiedCaller,
         token: Option<&TokenId>,
         request: &RegisterRequest,
     ) -> Outcome<Result<RegisterResponse, CallError>> {
@@ -52,7 +52,7 @@ impl NodeInputs<'_> {
     pub fn heartbeat(
         &mut self,
         at: Moment,
-        signed: Signed,
+        signed: VerifiedCaller,
         beat: Heartbeat,
     ) -> Outcome<Result<HealthResponse, CallError>> {
         self.core.turn(at, |core, out| {
@@ -82,11 +82,11 @@ impl NodeInputs<'_> {
     pub fn poll_health(
         &mut self,
         at: Moment,
-        signed: Option<Signed>,
+        signed: Option<VerifiedCaller>,
         label: &NodeId,
     ) -> Outcome<Result<HealthResponse, CallError>> {
         self.core.turn(at, |core, out| {
-            core.registrar(out).bare_heartbeat(signed, label)
+            core.registrar(out).poll_health(signed, label)
         })
     }
 
@@ -97,11 +97,11 @@ impl NodeInputs<'_> {
     pub fn frontier(
         &mut self,
         now: Now,
-        signed: Signed,
+        signed: VerifiedCaller,
         request: FrontierRequest,
     ) -> Result<FrontierResponse, CallRefusal> {
         let state = &mut self.core.cluster.kernel;
-        refused::show_frontier(state, &self.core.settings, now, signed, request)
+        refused::answer_frontier_request(state, &self.core.settings, now, signed, request)
     }
 
     /// `POST /consensus-failure`: returns the registry's reaction. `signed` is `None` when an
@@ -109,11 +109,12 @@ impl NodeInputs<'_> {
     pub fn report_consensus_failure(
         &mut self,
         at: Moment,
-        signed: Option<Signed>,
+        signed: Option<VerifiedCaller>,
         report: &ConsensusFailure,
     ) -> Outcome<Result<Notice, CallError>> {
-        self.core
-            .turn(at, |core, out| core.healing(out).failure(signed, report))
+        self.core.turn(at, |core, out| {
+            core.healing(out).on_failure_report(signed, report)
+        })
     }
 
     /// Drains a node at its own request: it leaves the validators and is stopped, and its data is
@@ -121,15 +122,16 @@ impl NodeInputs<'_> {
     pub fn leave(
         &mut self,
         at: Moment,
-        signed: Signed,
+        signed: VerifiedCaller,
         label: &NodeId,
     ) -> Outcome<Result<PlanResponse, CallError>> {
         self.core.turn(at, |core, out| {
             let nodes = &mut core.cluster.kernel.nodes;
-            nodes.count(at.now, &signed.key, signed.counter)?;
-            nodes.speaks_for(&signed.key, label)?;
+            nodes.check_replay_and_rate(at.now, &signed.key, signed.counter)?;
+            nodes.check_label(&signed.key, label)?;
 
-            core.operator(out).leave(label, Leaving::Drain)
+            core.operator(out)
+                .drain_or_delete(label, DepartureKind::Drain)
         })
     }
 
@@ -138,7 +140,7 @@ impl NodeInputs<'_> {
     pub fn open_control_stream(
         &mut self,
         at: Moment,
-        signed: Signed,
+        signed: VerifiedCaller,
         after: u64,
     ) -> Outcome<Result<ControlStream, CallError>> {
         self.core.turn(at, |core, out| {
@@ -154,10 +156,11 @@ impl NodeInputs<'_> {
         &mut self,
         at: Moment,
         stream: &ControlStream,
-        sent: Sent,
-    ) -> Outcome<Option<(Vec<SignedDirective>, Sent)>> {
-        self.core
-            .turn(at, |core, out| core.streams(out).orders(stream, sent))
+        sent: SentDirectives,
+    ) -> Outcome<Option<(Vec<SignedDirective>, SentDirectives)>> {
+        self.core.turn(at, |core, out| {
+            core.streams(out).next_directives(stream, sent)
+        })
     }
 
     /// Records that a control stream was closed.
@@ -170,13 +173,14 @@ impl NodeInputs<'_> {
     pub fn answer_directive(
         &mut self,
         at: Moment,
-        signed: Signed,
+        signed: VerifiedCaller,
         answer: ControlAnswer,
     ) -> Outcome<Result<(), CallError>> {
         self.core.turn(at, |core, out| {
             let label = answer.node_id.clone();
-            if let Some((answer, refusal)) = core.streams(out).answer(signed, answer)? {
-                core.healing(out).hear(&label, signed.key, answer, refusal);
+            if let Some((answer, refusal)) = core.streams(out).on_answer(signed, answer)? {
+                core.healing(out)
+                    .on_node_answer(&label, signed.key, answer, refusal);
             }
             Ok(())
         })

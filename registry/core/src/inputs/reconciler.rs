@@ -16,9 +16,9 @@ use crate::{
     },
     types::{
         cluster_event::ClusterEvent,
-        effect::{Moment, Outcome, Output},
+        effect::{Moment, Outcome, TurnOutput},
         instance::RuntimeCommand,
-        plan::{Action, Plan, SeatChange},
+        plan::{Plan, PlanAction, SeatChange},
     },
 };
 
@@ -37,14 +37,14 @@ impl ReconcilerInputs<'_> {
             advance_maintenance(core, out);
 
             let plan = core.current_plan(at.now);
-            if !plan.proposes() {
-                core.cluster.kernel.disruption.give_up();
+            if !plan.proposes_record() {
+                core.cluster.kernel.disruption.clear_waiting_members();
             }
 
             let previous = std::mem::replace(&mut core.waiting, plan.waiting.clone());
             for waiting in &plan.waiting {
                 let is_repeated = previous.iter().any(|other| waiting.repeats(other));
-                if !waiting.is_passing() && !is_repeated {
+                if !waiting.is_transient() && !is_repeated {
                     out.event(&ClusterEvent::Waiting(waiting.clone()));
                 }
             }
@@ -53,40 +53,46 @@ impl ReconcilerInputs<'_> {
     }
 
     /// Starts an action of a plan. Returns the command for the runtime, if there is one.
-    pub fn start_action(&mut self, at: Moment, action: Action) -> Outcome<Option<RuntimeCommand>> {
+    pub fn start_action(
+        &mut self,
+        at: Moment,
+        action: PlanAction,
+    ) -> Outcome<Option<RuntimeCommand>> {
         self.core.turn(at, |core, out| match action {
-            Action::Start(label) => start_instance(core, &label, out),
-            Action::Stop(label) => {
+            PlanAction::Start(label) => start_instance(core, &label, out),
+            PlanAction::Stop(label) => {
                 let fleet = &mut core.cluster.kernel.fleet;
                 fleet.order_stop(&label, out).map(RuntimeCommand::Stop)
             }
-            Action::Remove { label, why } => {
+            PlanAction::Remove { label, why } => {
                 if !fences::may_remove(&core.cluster.kernel, &core.recovery, &label) {
                     return None;
                 }
                 core.instances(out).remove(&label, why)
             }
-            Action::Dismiss(label) => core.instances(out).dismiss(&label),
-            Action::Spawn { why } => {
+            PlanAction::Dismiss(label) => core.instances(out).stop_drained_node(&label),
+            PlanAction::Spawn { why } => {
                 core.instances(out).add(why);
                 None
             }
-            Action::Propose { members, why } => {
-                if records::is_protected(&mut core.cluster.kernel, &members, out) {
+            PlanAction::Propose { members, why } => {
+                if records::ensure_disruption_budget(&mut core.cluster.kernel, &members, out) {
                     misconduct::note_swap(&mut core.cluster.kernel, &why, out);
                     core.records(out).propose(members, why);
                 }
                 None
             }
-            Action::DestroyKey(label) => {
+            PlanAction::DestroyKey(label) => {
                 expiry::dispose(&mut core.cluster, label, KeptStep::DestroyKey, out)
             }
-            Action::Erase(label) => expiry::dispose(&mut core.cluster, label, KeptStep::Erase, out),
-            Action::Probe => {
+            PlanAction::Erase(label) => {
+                expiry::dispose(&mut core.cluster, label, KeptStep::Erase, out)
+            }
+            PlanAction::Probe => {
                 core.cluster.kernel.nodes.probe(out);
                 None
             }
-            Action::Upgrade(step) => core.upgrader(out).perform(step),
+            PlanAction::Upgrade(step) => core.upgrader(out).perform(step),
         })
     }
 
@@ -108,7 +114,7 @@ impl ReconcilerInputs<'_> {
 }
 
 /// Starts a managed node, with the release that the upgrades assign to it.
-fn start_instance(core: &mut Core, label: &NodeId, out: &mut Output) -> Option<RuntimeCommand> {
+fn start_instance(core: &mut Core, label: &NodeId, out: &mut TurnOutput) -> Option<RuntimeCommand> {
     let record = &core.cluster.kernel.fleet.managed().get(label)?.record;
     let release = core.cluster.upgrades.release_for(record);
 
@@ -120,7 +126,7 @@ fn start_instance(core: &mut Core, label: &NodeId, out: &mut Output) -> Option<R
 }
 
 /// Moves the maintenance of a zone to its next stage, once the current stage is complete.
-fn advance_maintenance(core: &mut Core, out: &mut Output) {
+fn advance_maintenance(core: &mut Core, out: &mut TurnOutput) {
     let Some(reservation) = core.cluster.maintenance.reservation().cloned() else {
         return;
     };

@@ -11,13 +11,15 @@ use crate::{
         history::{expiry, volumes},
         upgrades::setting::{self, ReleaseSetting},
     },
-    kernel::{handlers::inventory::Inventory, membership::disruption::Budget},
+    kernel::{handlers::inventory::ListingHandler, membership::disruption::DisruptionBudget},
     types::{
         call::CallError,
         cluster_event::ClusterEvent,
-        disks::{DiskEvent, ShortVolume},
+        disks::{DiskEvent, VolumeToExpand},
         effect::{Effect, Moment, Outcome},
-        instance::{Capabilities, Crash, Exit, Instance, ListedInstance, RuntimeChange},
+        instance::{
+            CrashCause, Instance, InstanceExit, ListedInstance, RuntimeCapabilities, RuntimeChange,
+        },
     },
 };
 
@@ -29,10 +31,10 @@ pub struct RuntimeInputs<'a> {
 
 impl RuntimeInputs<'_> {
     /// Records what the runtime can do. The runtime need not have answered a call yet.
-    pub fn set_capabilities(&mut self, at: Moment, runtime: Capabilities) -> Outcome<()> {
+    pub fn set_capabilities(&mut self, at: Moment, runtime: RuntimeCapabilities) -> Outcome<()> {
         self.core.turn(at, |core, _| {
             if runtime.starts_nodes {
-                core.cluster.kernel.fleet.enable();
+                core.cluster.kernel.fleet.enable_runtime();
                 core.sightings.makes_genesis_nodes = runtime.makes_genesis_nodes;
             }
         })
@@ -58,7 +60,7 @@ impl RuntimeInputs<'_> {
     /// Records why the runtime could not start a new node now, or that it could.
     pub fn preflight_checked(&mut self, at: Moment, fault: Option<Notice>) -> Outcome<()> {
         self.core.turn(at, |core, _| {
-            core.cluster.kernel.fleet.checked(fault, at.now);
+            core.cluster.kernel.fleet.note_preflight(fault, at.now);
         })
     }
 
@@ -72,7 +74,7 @@ impl RuntimeInputs<'_> {
     /// Records the nodes whose data the runtime holds. The list takes effect with the next
     /// [listing](Self::observe_instances).
     pub fn set_nodes_with_data(&mut self, labels: Vec<NodeId>) {
-        self.core.sightings.data = labels.into_iter().collect();
+        self.core.sightings.nodes_with_data = labels.into_iter().collect();
     }
 
     /// Handles a listing of all instances. Returns the duplicates, which must be stopped.
@@ -87,14 +89,14 @@ impl RuntimeInputs<'_> {
         missed: bool,
     ) -> Outcome<Result<Vec<Instance>, CallError>> {
         self.core.turn(at, |core, out| {
-            let mut inventory = Inventory {
+            let mut inventory = ListingHandler {
                 state: &mut core.cluster.kernel,
-                sightings: &mut core.sightings,
+                memory: &mut core.sightings,
                 out,
             };
             let duplicates = inventory.observe(found, missed);
 
-            core.registrar(out).form_if_ready()?;
+            core.registrar(out).form_genesis_if_ready()?;
             Ok(duplicates)
         })
     }
@@ -102,15 +104,15 @@ impl RuntimeInputs<'_> {
     /// Handles the change of one instance.
     pub fn instance_changed(&mut self, at: Moment, change: RuntimeChange) -> Outcome<()> {
         self.core.turn(at, |core, out| {
-            let since = core.sightings.since(at.now);
-            core.instances(out).changed(change, since);
+            let since = core.sightings.running_since(at.now);
+            core.instances(out).on_runtime_change(change, since);
         })
     }
 
     /// Records that the runtime completed [`Command::Spawn`](crate::instance::Command::Spawn).
     pub fn spawned(&mut self, at: Moment, instance: Instance) -> Outcome<()> {
         self.core.turn(at, |core, out| {
-            core.cluster.kernel.fleet.spawned(instance, out);
+            core.cluster.kernel.fleet.note_spawned(instance, out);
         })
     }
 
@@ -118,8 +120,9 @@ impl RuntimeInputs<'_> {
     /// back-off.
     pub fn spawn_failed(&mut self, at: Moment, label: &NodeId, fault: Notice) -> Outcome<()> {
         self.core.turn(at, |core, out| {
-            let crash = Crash::StartFailed { fault };
-            core.instances(out).ended(label, Exit::Crash(crash));
+            let crash = CrashCause::StartFailed { fault };
+            core.instances(out)
+                .on_exit(label, InstanceExit::Crash(crash));
         })
     }
 
@@ -130,7 +133,7 @@ impl RuntimeInputs<'_> {
             if has_data {
                 expiry::keep(&mut core.cluster, label, out);
             }
-            core.instances(out).removed(label);
+            core.instances(out).on_removal_complete(label);
         })
     }
 
@@ -156,7 +159,7 @@ impl RuntimeInputs<'_> {
     }
 
     /// Returns the volumes that the runtime should expand; none while this registry must not act.
-    pub fn volumes_to_expand(&self, now: Now) -> Vec<ShortVolume> {
+    pub fn volumes_to_expand(&self, now: Now) -> Vec<VolumeToExpand> {
         let state = &self.core.cluster.kernel;
         if self.core.may_act(now) {
             volumes::short(state, now)
@@ -189,9 +192,13 @@ impl RuntimeInputs<'_> {
     /// Records that the orchestrator enforces this [disruption
     /// budget](super::CoreViews::disruption_budget). From the first call on, each epoch record
     /// waits until the budget that it needs is applied.
-    pub fn disruption_budget_applied(&mut self, at: Moment, budget: Budget) -> Outcome<()> {
+    pub fn disruption_budget_applied(
+        &mut self,
+        at: Moment,
+        budget: DisruptionBudget,
+    ) -> Outcome<()> {
         self.core.turn(at, |core, out| {
-            if core.cluster.kernel.disruption.apply(budget) {
+            if core.cluster.kernel.disruption.on_budget_applied(budget) {
                 out.push(Effect::Replan);
             }
         })

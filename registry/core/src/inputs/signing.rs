@@ -27,8 +27,8 @@ impl SigningInputs<'_> {
         }
 
         let chain = state.membership.chain()?;
-        let record = &chain.unsigned()?.record;
-        Some((record.number, chain.message_of(record)))
+        let record = &chain.unsigned_record()?.record;
+        Some((record.number, chain.bytes_to_sign(record)))
     }
 
     /// Adds the signature of the record with this number. The record is then sent to the nodes.
@@ -63,7 +63,7 @@ impl SigningInputs<'_> {
     /// Returns the size of the longest message that healing may need signed; `None` if every
     /// message is short.
     pub fn longest_message_size(&self) -> Option<usize> {
-        signatures::longest_message(&self.core.cluster.kernel)
+        signatures::longest_message_bytes(&self.core.cluster.kernel)
     }
 
     /// Records the size of a message that the signer refuses although it signs short ones, with the

@@ -24,17 +24,17 @@ use axolotl_common::{
 use super::*;
 use crate::{
     features::history::types::KeptStep,
-    kernel::handlers::streams::Sent,
+    kernel::handlers::streams::SentDirectives,
     types::{
-        call::{CallError, Signed},
+        call::{CallError, VerifiedCaller},
         instance::{
-            Capabilities, Crash, Exit, Instance, InstanceOrigin, ListedInstance, RuntimeChange,
-            RuntimeCommand,
+            CrashCause, Instance, InstanceExit, InstanceOrigin, ListedInstance,
+            RuntimeCapabilities, RuntimeChange, RuntimeCommand,
         },
-        plan::{Action, SeatChange},
+        plan::{PlanAction, SeatChange},
         refusal::CallRefusal,
-        rights::Standing,
-        rules::Rules,
+        rights::SeatApproval,
+        rules::ClusterRules,
         stored::{StoredEpoch, WriteRefusal},
     },
 };
@@ -47,7 +47,7 @@ pub(crate) fn key(i: u8) -> KeyPair {
 
 fn settings() -> CoreSettings {
     CoreSettings {
-        rules: Rules::for_validators(NODES.into()),
+        rules: ClusterRules::for_validators(NODES.into()),
         genesis: GenesisTemplate::development(&Timing::default()),
         authority: key(99).into(),
         appointment: None,
@@ -56,7 +56,7 @@ fn settings() -> CoreSettings {
 
 /// The disk of a registry, and how many more writes it takes.
 pub(crate) struct Disk {
-    stored: Stored,
+    stored: StoreContents,
     left: usize,
 }
 
@@ -105,7 +105,7 @@ impl<'a> Life<'a> {
 
     /// Lets the runtime do what the plan asks for, until it asks for nothing.
     pub(crate) fn reconcile(&mut self, machine: &mut Vec<ListedInstance>) -> Option<()> {
-        let runtime = Capabilities {
+        let runtime = RuntimeCapabilities {
             starts_nodes: true,
             makes_genesis_nodes: true,
         };
@@ -147,7 +147,7 @@ impl<'a> Life<'a> {
     }
 
     fn register_with(&mut self, i: u8, versions: Versions) -> Option<RegisterResponse> {
-        let signed = Signed {
+        let signed = VerifiedCaller {
             key: key(i).public(),
             counter: self.at.wall_ms,
         };
@@ -205,7 +205,7 @@ fn live(
 fn a_restarted_registry_completes_setup_after_a_crash_at_any_store_write() {
     for left in 0.. {
         let mut disk = Disk {
-            stored: Stored::default(),
+            stored: StoreContents::default(),
             left,
         };
         let mut machine = Vec::new();
@@ -240,7 +240,7 @@ fn running(machine: &[ListedInstance]) -> Vec<u64> {
 #[test]
 fn until_enough_validators_register_only_nodes_with_existing_data_are_started() {
     let mut disk = Disk {
-        stored: Stored::default(),
+        stored: StoreContents::default(),
         left: usize::MAX,
     };
     let mut machine = Vec::new();
@@ -262,7 +262,7 @@ fn until_enough_validators_register_only_nodes_with_existing_data_are_started() 
     // At home, where the data of two nodes is lost.
     machine.truncate(2);
     for found in &mut machine {
-        found.ended = Some(Exit::Crash(Crash::Unseen));
+        found.ended = Some(InstanceExit::Crash(CrashCause::ExitStatusUnknown));
     }
     let mut life = Life::start(&mut disk, 2).unwrap();
     life.reconcile(&mut machine).unwrap();
@@ -278,7 +278,7 @@ fn until_enough_validators_register_only_nodes_with_existing_data_are_started() 
 #[test]
 fn a_node_that_crashes_before_any_validator_registers_is_restarted_after_a_delay() {
     let mut disk = Disk {
-        stored: Stored::default(),
+        stored: StoreContents::default(),
         left: usize::MAX,
     };
     let mut machine = Vec::new();
@@ -289,7 +289,7 @@ fn a_node_that_crashes_before_any_validator_registers_is_restarted_after_a_delay
     let ended = RuntimeChange::Ended {
         node: node.clone(),
         token,
-        exit: Exit::Crash(Crash::Unseen),
+        exit: InstanceExit::Crash(CrashCause::ExitStatusUnknown),
     };
     life.input(|core, at| core.runtime().instance_changed(at, ended))
         .unwrap();
@@ -298,13 +298,13 @@ fn a_node_that_crashes_before_any_validator_registers_is_restarted_after_a_delay
     assert_eq!(plan.actions, [], "on a copy, the living registry is sooner");
     life.at.now += Duration::from_secs(1);
     let plan = life.input(|core, at| core.reconciler().plan(at)).unwrap();
-    assert_eq!(plan.actions, [Action::Start(node)]);
+    assert_eq!(plan.actions, [PlanAction::Start(node)]);
 }
 
 #[test]
 fn a_late_start_event_does_not_make_an_ordered_stop_look_like_a_manual_stop() {
     let mut disk = Disk {
-        stored: Stored::default(),
+        stored: StoreContents::default(),
         left: usize::MAX,
     };
     let mut machine = Vec::new();
@@ -312,13 +312,13 @@ fn a_late_start_event_does_not_make_an_ordered_stop_look_like_a_manual_stop() {
     life.reconcile(&mut machine).unwrap();
     let found = machine[0].clone();
     let Instance { node, token, .. } = found.instance.clone();
-    let stop = Action::Stop(node.clone());
+    let stop = PlanAction::Stop(node.clone());
     life.input(|core, at| core.reconciler().start_action(at, stop))
         .unwrap();
     let ended = RuntimeChange::Ended {
         node: node.clone(),
         token,
-        exit: Exit::Clean,
+        exit: InstanceExit::Clean,
     };
     for change in [RuntimeChange::Started(found), ended] {
         life.input(|core, at| core.runtime().instance_changed(at, change))
@@ -332,14 +332,14 @@ fn a_late_start_event_does_not_make_an_ordered_stop_look_like_a_manual_stop() {
 #[test]
 fn the_store_refuses_a_second_record_for_an_epoch_and_a_record_of_an_old_ballot() {
     let mut disk = Disk {
-        stored: Stored::default(),
+        stored: StoreContents::default(),
         left: usize::MAX,
     };
     assert!(live(&mut disk, 1, &mut Vec::new()).0);
     let signed = Box::new(disk.stored.records.values().next().unwrap().clone());
     let epoch = StoredEpoch::default();
     let before = disk.stored.clone();
-    let again = Write::Record {
+    let again = StoreWrite::Record {
         signed: signed.clone(),
         epoch,
     };
@@ -349,7 +349,7 @@ fn the_store_refuses_a_second_record_for_an_epoch_and_a_record_of_an_old_ballot(
     );
     let start = before.starts.keys().next().copied().unwrap();
     let ballot = axolotl_common::recovery::Ballot { start, attempt: 1 };
-    let stale = Write::RecoveryRecord {
+    let stale = StoreWrite::RecoveryRecord {
         ballot,
         signed,
         epoch,
@@ -368,7 +368,7 @@ fn a_genesis_has_compact_storage_unless_a_validator_would_refuse_it() {
         (Versions::default(), false),
     ] {
         let mut disk = Disk {
-            stored: Stored::default(),
+            stored: StoreContents::default(),
             left: usize::MAX,
         };
         let mut life = Life::start(&mut disk, 1).unwrap();
@@ -389,7 +389,7 @@ fn nodes_are_killed_on_request_on_development_chains_only() {
     let own = GenesisTemplate::parse(own.to_string().as_bytes()).unwrap();
     for (genesis, expected) in [(development, "kill_requested"), (own, "real_chain")] {
         let mut disk = Disk {
-            stored: Stored::default(),
+            stored: StoreContents::default(),
             left: usize::MAX,
         };
         let settings = CoreSettings {

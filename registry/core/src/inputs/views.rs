@@ -17,8 +17,8 @@ use crate::{
         maintenance::checks::ZoneCheck,
     },
     kernel::{
-        discovery, frontier, handlers::healing, membership::disruption::Budget, observe::budget,
-        planner::permits::Inhibitor,
+        discovery, frontier, handlers::healing, membership::disruption::DisruptionBudget,
+        observe::budget, planner::permits::Inhibitor,
     },
     types::effect::Moment,
 };
@@ -38,7 +38,7 @@ impl<'a> CoreViews<'a> {
     /// `GET /membership`. The caller passes the newest steps of recoveries from the store, newest
     /// first.
     pub fn membership(&self, steps: Vec<Event>) -> MembershipResponse {
-        let recovery = healing::shown(&self.core.recovery, steps);
+        let recovery = healing::recovery_status(&self.core.recovery, steps);
         let authority = self.core.settings.authority.public();
         discovery::membership(&self.core.cluster.kernel, authority, recovery)
     }
@@ -51,7 +51,7 @@ impl<'a> CoreViews<'a> {
 
     /// `GET /tokens`.
     pub fn tokens(&self) -> TokensResponse {
-        discovery::tokens_shown(&self.core.cluster.kernel)
+        discovery::tokens_response(&self.core.cluster.kernel)
     }
 
     /// `GET /incidents`.
@@ -105,14 +105,14 @@ impl<'a> CoreViews<'a> {
         ArchiveReceipt {
             revision,
             old_copy: frontier::unreached_archive(&self.core.cluster.kernel).is_some(),
-            disown: self.core.cluster.kernel.archives.disowned(),
+            disown: self.core.cluster.kernel.archives.timeline_to_disown(),
         }
     }
 
     /// Returns the disruption budget that an orchestrator should enforce when it moves nodes
     /// between machines.
-    pub fn disruption_budget(&self) -> Budget {
-        budget::budget(&self.core.cluster.kernel)
+    pub fn disruption_budget(&self) -> DisruptionBudget {
+        budget::disruption_budget(&self.core.cluster.kernel)
     }
 
     /// Returns what healing depends on, from which the result of any outage can be forecast; `None`
@@ -139,7 +139,7 @@ impl<'a> CoreViews<'a> {
             cluster: &self.core.cluster,
             deployment: self.deployment(now)?,
             control: &self.core.reports.control,
-            verdicts: self.core.cluster.kernel.verdicts(now),
+            verdicts: self.core.cluster.kernel.liveness_verdicts(now),
             now,
         })
     }

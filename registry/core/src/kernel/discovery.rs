@@ -39,7 +39,11 @@ fn is_awaited(state: &KernelState, node: &Node) -> bool {
     let record = &node.record;
 
     if state.membership.has_or_gets_seat(&record.public_key) {
-        let is_voting = node.live.beat.as_ref().is_some_and(|(_, beat)| beat.voting);
+        let is_voting = node
+            .volatile
+            .last_heartbeat
+            .as_ref()
+            .is_some_and(|(_, beat)| beat.voting);
         return !is_voting;
     }
     if state.feature_requests.spares.contains(&record.label) {
@@ -77,18 +81,18 @@ pub(crate) fn health(
     counted: bool,
 ) -> Option<HealthResponse> {
     let node = state.nodes.all().get(label)?;
-    let verdict = state.verdicts(now).remove(label)?;
+    let verdict = state.liveness_verdicts(now).remove(label)?;
     let key = &node.record.public_key;
 
     // The node's position is used only in the answer to its own heartbeat.
-    let head = match &node.live.beat {
+    let head = match &node.volatile.last_heartbeat {
         Some((_, beat)) if counted => Some(Frontier::new(beat.epoch, beat.height)),
         _ => None,
     };
 
     // A present or former validator receives the highest certificate if its chain is behind that
     // certificate, or contradicts a certified block.
-    let certificate = state.certified().filter(|certificate| {
+    let certificate = state.highest_certificate().filter(|certificate| {
         let is_behind = head.is_some_and(|head| Frontier::from(*certificate).is_beyond(&head));
         state.membership.has_named(key)
             && (is_behind || state.certificates.contradiction(key).is_some())
@@ -97,7 +101,7 @@ pub(crate) fn health(
     // Only a trusted node is asked for certificates, and learns which nodes are joining.
     let (wanted_ends, joining) = match head {
         Some(head) if state.is_trusted(&node.record) => (
-            state.certificates.wanted_from(key, head.epoch),
+            state.certificates.ends_to_request_from(key, head.epoch),
             joining_keys(state, now),
         ),
         _ => (Vec::new(), Vec::new()),
@@ -115,7 +119,7 @@ pub(crate) fn health(
         node_id: label.clone(),
         counted,
         state: verdict.state,
-        last_seen: rfc3339(node.live.heard_ms),
+        last_seen: rfc3339(node.volatile.last_seen_wall_ms),
         epoch: state
             .membership
             .chain()
@@ -131,10 +135,10 @@ pub(crate) fn health(
 fn joining_keys(state: &KernelState, now: Now) -> Vec<PublicKey> {
     let is_joining = |node: &&Node| {
         let reports_in_time = node
-            .live
-            .heard
+            .volatile
+            .last_seen_at
             .is_some_and(|at| now < at + state.rules.timings.unhealthy_after);
-        reports_in_time && node.live.caught_up_since.is_none() && state.is_trusted(&node.record)
+        reports_in_time && node.volatile.caught_up_since.is_none() && state.is_trusted(&node.record)
     };
     state
         .nodes
@@ -156,13 +160,13 @@ pub(crate) fn first_address(record: &NodeRecord) -> (String, u16) {
 
 /// Returns the nodes that have recently registered or sent a heartbeat, ordered by number.
 fn reporting_nodes(state: &KernelState, now: Now) -> Vec<&Node> {
-    let verdicts = state.verdicts(now);
+    let verdicts = state.liveness_verdicts(now);
 
     let mut nodes = Vec::new();
     for (label, node) in state.nodes.all() {
         let is_reporting = match verdicts.get(label).map(|verdict| verdict.state) {
             Some(NodeState::Healthy | NodeState::Syncing) => true,
-            Some(NodeState::Starting) => node.live.heard.is_some(),
+            Some(NodeState::Starting) => node.volatile.last_seen_at.is_some(),
             _ => false,
         };
         if is_reporting {
@@ -189,7 +193,7 @@ pub(crate) fn discover(state: &KernelState, now: Now) -> DiscoverResponse {
 
 fn discovered_node(state: &KernelState, node: &Node) -> DiscoveredNode {
     let (address, port) = first_address(&node.record);
-    let heartbeat = node.live.beat.as_ref();
+    let heartbeat = node.volatile.last_heartbeat.as_ref();
     DiscoveredNode {
         id: node.record.label.clone(),
         peer_id: node.record.public_key.peer_id(),
@@ -203,7 +207,7 @@ fn discovered_node(state: &KernelState, node: &Node) -> DiscoveredNode {
 }
 
 /// Returns the answer to `GET /tokens`.
-pub(crate) fn tokens_shown(state: &KernelState) -> TokensResponse {
+pub(crate) fn tokens_response(state: &KernelState) -> TokensResponse {
     let status_of = |token: &ValidatorToken| TokenStatus {
         id: token.id.clone(),
         key: token.key,
@@ -265,7 +269,7 @@ pub(crate) fn peers(state: &KernelState) -> Vec<PeerEntry> {
 }
 
 /// Returns the registered keys that every peer is to refuse.
-pub(crate) fn barred(state: &KernelState) -> Vec<PublicKey> {
+pub(crate) fn barred_keys(state: &KernelState) -> Vec<PublicKey> {
     state
         .nodes
         .labels()

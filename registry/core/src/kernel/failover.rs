@@ -4,7 +4,7 @@
 //! The *active* replica is the one that holds the *leader key* in etcd. A failover is a restart of
 //! the registry on the same store, so two things must hold:
 //!
-//! - **There is one writer.** Every write carries the [`Guard`]s of its [`Term`], and etcd commits
+//! - **There is one writer.** Every write carries the [`EtcdWriteGuard`]s of its [`ReplicaTerm`], and etcd commits
 //!   it only if they hold.
 //! - **The store is the newest.** The registry's *lease*, which names the newest ballot, normally
 //!   proves that. But this lease is in etcd too, so a restored snapshot of etcd would vouch for
@@ -22,7 +22,7 @@ use crate::{
     mutant,
     types::{
         recovery_state::{BallotState, StoreProvenance},
-        stored::Write,
+        stored::StoreWrite,
     },
 };
 
@@ -46,9 +46,9 @@ pub type Revision = u64;
 
 /// A condition on which etcd commits a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Guard {
+pub enum EtcdWriteGuard {
     /// The leader key exists, and was created at this revision.
-    LeaderSince(Revision),
+    LeaderKeyCreatedAt(Revision),
     /// The leader key is attached to the etcd lease with this id. Revisions repeat after a restore
     /// of etcd, but these ids do not.
     LeaderLease(i64),
@@ -58,27 +58,27 @@ pub enum Guard {
 
 /// One period in which a replica holds the leader key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Term {
+pub struct ReplicaTerm {
     /// Revision at which this replica created the leader key.
-    pub since: Revision,
+    pub leader_key_revision: Revision,
     /// Id of the etcd lease to which the leader key is attached.
     pub lease_id: i64,
     /// Revision of the last write that this replica loaded or made.
     pub last_write: Revision,
 }
 
-impl Term {
+impl ReplicaTerm {
     /// Returns the conditions of the next write.
-    pub fn guards(&self) -> Vec<Guard> {
+    pub fn guards(&self) -> Vec<EtcdWriteGuard> {
         if mutant!(DeposedLeaderWrites) {
             return Vec::new();
         }
 
         vec![
-            Guard::LeaderSince(self.since),
-            Guard::LeaderLease(self.lease_id),
+            EtcdWriteGuard::LeaderKeyCreatedAt(self.leader_key_revision),
+            EtcdWriteGuard::LeaderLease(self.lease_id),
             // A restored snapshot may contain this term's leader key, and pass the other guards.
-            Guard::LastWriteAt(self.last_write),
+            EtcdWriteGuard::LastWriteAt(self.last_write),
         ]
     }
 }
@@ -100,7 +100,7 @@ pub struct StorePosition {
 
 /// Why a store cannot be a continuation of the one that a replica saw before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Rollback {
+pub enum StoreRollback {
     /// The store has no genesis, although the earlier one had.
     #[error("it holds no chain, but the store that this replica used before does")]
     ChainMissing,
@@ -150,7 +150,7 @@ impl Witness {
         &mut self,
         found: StorePosition,
         request_ms: Range<u64>,
-    ) -> Result<(), Rollback> {
+    ) -> Result<(), StoreRollback> {
         if let Some(previous) = self.highest {
             if !mutant!(RollbackIgnored) {
                 check_no_rollback(previous, found)?;
@@ -186,13 +186,13 @@ impl Witness {
     /// Returns the write that must accompany the deletion of an untrusted lease while a recovery is
     /// open. The write marks the store as restored, so that only a takeover can continue the
     /// recovery: if the store is a snapshot, that recovery may have signed its record since.
-    pub fn suspend_recovery(&self, ballots: &BallotState) -> Option<Write> {
+    pub fn suspend_recovery(&self, ballots: &BallotState) -> Option<StoreWrite> {
         let is_recovery_open = ballots.intent.is_some();
         if !is_recovery_open || self.trusts_lease() || mutant!(UnwitnessedRecoveryResumed) {
             return None;
         }
 
-        Some(Write::Ledger(BallotState {
+        Some(StoreWrite::BallotState(BallotState {
             provenance: StoreProvenance::Restored,
             ..ballots.clone()
         }))
@@ -217,12 +217,12 @@ pub fn fence_lost_writes(
     ballots: &BallotState,
     writes_in_store: u64,
     writes_counted_outside: u64,
-) -> Option<Write> {
+) -> Option<StoreWrite> {
     if writes_in_store >= writes_counted_outside || mutant!(LostWritesIgnored) {
         return None;
     }
 
-    Some(Write::Ledger(BallotState {
+    Some(StoreWrite::BallotState(BallotState {
         provenance: StoreProvenance::Restored,
         lost_writes: true,
         ..ballots.clone()
@@ -230,9 +230,9 @@ pub fn fence_lost_writes(
 }
 
 /// Checks that the store which a replica has `found` continues the one that it saw before.
-fn check_no_rollback(previous: StorePosition, found: StorePosition) -> Result<(), Rollback> {
+fn check_no_rollback(previous: StorePosition, found: StorePosition) -> Result<(), StoreRollback> {
     if previous.has_chain && !found.has_chain {
-        return Err(Rollback::ChainMissing);
+        return Err(StoreRollback::ChainMissing);
     }
 
     // A store that `axolotl` has moved or restored since may have any cluster id and revision.
@@ -240,17 +240,17 @@ fn check_no_rollback(previous: StorePosition, found: StorePosition) -> Result<()
         return Ok(());
     }
     if found.created_ms < previous.created_ms {
-        return Err(Rollback::Superseded);
+        return Err(StoreRollback::Superseded);
     }
 
     if found.cluster != previous.cluster {
-        return Err(Rollback::OtherCluster {
+        return Err(StoreRollback::OtherCluster {
             seen: previous.cluster,
             found: found.cluster,
         });
     }
     if found.last_write < previous.last_write {
-        return Err(Rollback::RevisionFell {
+        return Err(StoreRollback::RevisionFell {
             seen: previous.last_write,
             found: found.last_write,
         });

@@ -16,15 +16,15 @@ pub(crate) struct FeatureRequests {
     /// far the request is honoured.
     pub(crate) cordon: Option<CordonRequest>,
     /// The instance that an upgrade is restarting. Its stop must not be taken for an operator's.
-    pub(crate) restarting: Option<NodeId>,
+    pub(crate) restarting_instance: Option<NodeId>,
     /// An instance in a planned restart, and the time before which it must not be replaced.
-    pub(crate) excused: Option<(NodeId, Now)>,
+    pub(crate) restart_grace: Option<(NodeId, Now)>,
     /// Nodes that are kept as spares.
     pub(crate) spares: Vec<NodeId>,
     /// Spares that make no progress, and would block the replacement that they are kept for.
-    pub(crate) stalled: BTreeSet<NodeId>,
+    pub(crate) stalled_spares: BTreeSet<NodeId>,
     /// Removed instances whose data is still on disk. They must not be started or seated again.
-    pub(crate) removed: BTreeSet<NodeId>,
+    pub(crate) removed_with_data: BTreeSet<NodeId>,
 }
 
 /// A request to tolerate the absence of a zone that is about to be switched off, or is returning.
@@ -34,13 +34,13 @@ pub(crate) struct CordonRequest {
     /// The nodes whose absence is to be tolerated.
     pub(crate) nodes: Vec<NodeId>,
     /// Whether the zone's seats are to move to other zones.
-    pub(crate) drains: bool,
+    pub(crate) moves_seats: bool,
 }
 
 impl FeatureRequests {
     /// Returns until when an instance may be down without being replaced.
-    pub(crate) fn excused_until(&self, instance: &NodeId) -> Option<Now> {
-        let (excused_instance, until) = self.excused.as_ref()?;
+    pub(crate) fn restart_grace_until(&self, instance: &NodeId) -> Option<Now> {
+        let (excused_instance, until) = self.restart_grace.as_ref()?;
         (excused_instance == instance).then_some(*until)
     }
 }

@@ -21,22 +21,22 @@ use std::{
 use axolotl_common::{NodeId, registry_api::Notice};
 
 use self::{
-    backoff::{Backoff, Urgency},
-    lifecycle::{Managed, Transition},
+    backoff::{RestartBackoff, RestartUrgency},
+    lifecycle::{InstanceTransition, ManagedNode},
 };
 use crate::{
     Now, mutant,
     types::{
         cluster_event::ClusterEvent,
-        effect::{Count, Effect, Output},
+        effect::{Effect, MetricEvent, TurnOutput},
         instance::{
-            Crash, EndCause, Exit, Instance, InstanceEnd, InstanceOrigin, ListedInstance,
-            ManagedRecord,
+            CrashCause, EndCause, Instance, InstanceEnd, InstanceExit, InstanceOrigin,
+            ListedInstance, ManagedRecord,
         },
         node::NodeRecord,
-        reason::Stop,
-        rules::Rules,
-        stored::{Stored, Write},
+        reason::DeliberateStop,
+        rules::ClusterRules,
+        stored::{StoreContents, StoreWrite},
     },
 };
 
@@ -60,9 +60,9 @@ pub const NEXT_START_GRACE: Duration = Duration::from_secs(20);
 /// The managed nodes, and the timers that concern all of them.
 #[derive(Clone, Debug, Default)]
 pub struct Fleet {
-    managed: BTreeMap<NodeId, Managed>,
+    managed: BTreeMap<NodeId, ManagedNode>,
     /// Highest node number that is reserved, so that it is never assigned again.
-    highest_number: u64,
+    highest_reserved_number: u64,
     /// Whether the registry has a runtime that starts and stops nodes.
     runs_nodes: bool,
     is_shut_down: bool,
@@ -70,16 +70,16 @@ pub struct Fleet {
     /// back.
     is_shutdown_stored: bool,
     /// End of the grace period. It only ever moves forward.
-    hands_off_until: Option<Now>,
+    grace_period_until: Option<Now>,
     /// End of [`NEXT_START_GRACE`], which is cancelled once the last stopped validator is started.
-    next_start_until: Option<Now>,
+    next_start_grace_until: Option<Now>,
     /// Length of the grace period after a deliberate stop.
     stop_grace: Duration,
-    last_stop: Option<Now>,
+    last_stop_at: Option<Now>,
     /// The candidates that are not needed, and since when.
-    surplus: BTreeMap<NodeId, Now>,
+    surplus_since: BTreeMap<NodeId, Now>,
     /// Delays the next new node after added nodes have run without ever joining.
-    spawns: Backoff,
+    spawn_backoff: RestartBackoff,
     /// Why the runtime's own check says that it cannot start a new node.
     preflight_fault: Option<Notice>,
     /// Nodes whose data the runtime holds, and that this store did not create.
@@ -88,14 +88,14 @@ pub struct Fleet {
 
 impl Fleet {
     /// Returns the fleet of a process that starts on this store.
-    pub(crate) fn restored(stored: &Stored, rules: &Rules) -> Self {
+    pub(crate) fn restored(stored: &StoreContents, rules: &ClusterRules) -> Self {
         let mut managed = BTreeMap::new();
         for (label, stored_record) in &stored.managed {
             let mut record = stored_record.clone();
             if mutant!(RemovalRevoked) {
                 record.removing = None;
             }
-            managed.insert(label.clone(), Managed::new(record));
+            managed.insert(label.clone(), ManagedNode::new(record));
         }
 
         let stop_grace = if rules.spare_nodes == 0 {
@@ -105,20 +105,20 @@ impl Fleet {
         };
         Self {
             managed,
-            highest_number: stored.highest_number,
-            is_shutdown_stored: stored.shutdown,
+            highest_reserved_number: stored.highest_number,
+            is_shutdown_stored: stored.is_shut_down,
             stop_grace,
             ..Self::default()
         }
     }
 
     /// Returns the managed nodes by label.
-    pub fn managed(&self) -> &BTreeMap<NodeId, Managed> {
+    pub fn managed(&self) -> &BTreeMap<NodeId, ManagedNode> {
         &self.managed
     }
 
     /// Returns the managed node that runs a registered node, if there is one.
-    pub fn managed_of(&self, record: &NodeRecord) -> Option<&Managed> {
+    pub fn managed_of(&self, record: &NodeRecord) -> Option<&ManagedNode> {
         if record.superseded_by.is_some() {
             return None;
         }
@@ -127,7 +127,7 @@ impl Fleet {
 
     /// Returns the managed node `label` if its current instance has this token. Callers use this to
     /// ignore reports about older instances.
-    pub(crate) fn current(&self, label: &NodeId, token: &str) -> Option<&Managed> {
+    pub(crate) fn managed_with_token(&self, label: &NodeId, token: &str) -> Option<&ManagedNode> {
         let managed = self.managed.get(label)?;
         (managed.record.instance.as_ref()?.token == token).then_some(managed)
     }
@@ -149,8 +149,8 @@ impl Fleet {
     }
 
     /// Returns the highest reserved node number, which covers nodes that are no longer on record.
-    pub(crate) fn highest_number(&self) -> u64 {
-        self.highest_number
+    pub(crate) fn highest_reserved_number(&self) -> u64 {
+        self.highest_reserved_number
     }
 
     /// Returns whether the registry has a runtime that starts and stops nodes.
@@ -170,49 +170,49 @@ impl Fleet {
 
     /// Returns the end of the grace period. Until then an operator is assumed to be working on the
     /// nodes, and no validator is replaced.
-    pub(crate) fn hands_off_until(&self) -> Option<Now> {
+    pub(crate) fn grace_period_until(&self) -> Option<Now> {
         let last_signal_at = self
             .managed
             .values()
-            .filter_map(Managed::signalled_at)
+            .filter_map(ManagedNode::signalled_at)
             .max();
         let exits_expected_until = last_signal_at.map(|at| at + EXIT_TIMEOUT);
 
-        self.hands_off_until
+        self.grace_period_until
             .max(exits_expected_until)
-            .max(self.next_start_until)
+            .max(self.next_start_grace_until)
     }
 
     /// Returns the candidates that are not needed, and since when.
     pub(crate) fn surplus(&self) -> &BTreeMap<NodeId, Now> {
-        &self.surplus
+        &self.surplus_since
     }
 
     /// Returns the end of the back-off before another node may be added.
     pub(crate) fn spawn_not_before(&self) -> Option<Now> {
-        self.spawns.next()
+        self.spawn_backoff.next_start_at()
     }
 
     /// Makes the grace period last for at least `duration` from now.
-    pub fn hands_off(&mut self, now: Now, duration: Duration) {
-        self.hands_off_until = self.hands_off_until.max(Some(now + duration));
+    pub fn extend_grace_period(&mut self, now: Now, duration: Duration) {
+        self.grace_period_until = self.grace_period_until.max(Some(now + duration));
     }
 
     /// Notes that an operator started a stopped validator, and whether others are left to start.
     pub(crate) fn note_start(&mut self, now: Now, are_others_stopped: bool) {
-        self.hands_off(now, START_GRACE);
-        self.next_start_until = are_others_stopped.then(|| now + NEXT_START_GRACE);
+        self.extend_grace_period(now, START_GRACE);
+        self.next_start_grace_until = are_others_stopped.then(|| now + NEXT_START_GRACE);
     }
 
     /// Notes that an operator stopped or removed a node, and may start it again.
     pub(crate) fn note_stop(&mut self, now: Now) {
-        self.last_stop = Some(now);
-        self.hands_off(now, self.stop_grace);
+        self.last_stop_at = Some(now);
+        self.extend_grace_period(now, self.stop_grace);
     }
 
     /// Returns when an operator last stopped or removed a node.
-    pub(crate) fn last_stop(&self) -> Option<Now> {
-        self.last_stop
+    pub(crate) fn last_stop_at(&self) -> Option<Now> {
+        self.last_stop_at
     }
 
     /// Returns the nodes whose data the runtime holds, and that this store did not create. Returns
@@ -227,15 +227,15 @@ impl Fleet {
     }
 
     /// Records the result of the runtime's check of whether it can start a new node.
-    pub(crate) fn checked(&mut self, fault: Option<Notice>, now: Now) {
+    pub(crate) fn note_preflight(&mut self, fault: Option<Notice>, now: Now) {
         // The fault may be why the runtime refused some nodes. Once it is resolved, retry those
         // nodes before any of them is replaced.
         let is_fault_resolved = self.preflight_fault.is_some() && fault.is_none();
         if is_fault_resolved {
             for managed in self.managed.values_mut() {
-                if managed.refusal().is_some() {
-                    managed.backoff.retry();
-                    managed.apply(Transition::Retry(now));
+                if managed.start_refusal().is_some() {
+                    managed.backoff.allow_retry();
+                    managed.apply(InstanceTransition::Retry(now));
                 }
             }
         }
@@ -244,24 +244,24 @@ impl Fleet {
     }
 
     /// Notes that a node was sent a signal to exit.
-    pub(crate) fn signalled(&mut self, label: &NodeId, now: Now) {
+    pub(crate) fn note_signalled(&mut self, label: &NodeId, now: Now) {
         if let Some(managed) = self.managed.get_mut(label) {
-            managed.apply(Transition::Signalled(now));
+            managed.apply(InstanceTransition::Signalled(now));
         }
     }
 
     /// Notes why an existing instance cannot run, or with `None` that it can run again.
-    pub(crate) fn blocked(&mut self, label: &NodeId, fault: Option<Notice>, now: Now) {
+    pub(crate) fn note_blocked(&mut self, label: &NodeId, fault: Option<Notice>, now: Now) {
         if let Some(managed) = self.managed.get_mut(label) {
-            managed.apply(Transition::Blocked(now, fault));
+            managed.apply(InstanceTransition::Blocked(now, fault));
         }
     }
 
     /// Lifts a deliberate stop and the back-off, so that the next plan starts the node.
-    pub(crate) fn revive(&mut self, label: &NodeId, out: &mut Output) {
+    pub(crate) fn revive(&mut self, label: &NodeId, out: &mut TurnOutput) {
         if let Some(managed) = self.managed.get_mut(label) {
-            managed.backoff.retry();
-            managed.apply(Transition::Retry(out.at.now));
+            managed.backoff.allow_retry();
+            managed.apply(InstanceTransition::Retry(out.at.now));
         }
         self.update(label, out, |record| record.stopped = None);
     }
@@ -269,19 +269,19 @@ impl Fleet {
     /// Clears the crashes of a node that gets another release.
     pub(crate) fn forget_crashes(&mut self, label: &NodeId) {
         if let Some(managed) = self.managed.get_mut(label) {
-            managed.backoff = Backoff::default();
+            managed.backoff = RestartBackoff::default();
         }
     }
 
     /// Records that the runtime starts and stops nodes.
-    pub(crate) fn enable(&mut self) {
+    pub(crate) fn enable_runtime(&mut self) {
         self.runs_nodes = true;
     }
 
     /// Stores that every node is to be stopped.
-    pub(crate) fn shut_down(&mut self, out: &mut Output) {
+    pub(crate) fn shut_down(&mut self, out: &mut TurnOutput) {
         if !self.is_shut_down {
-            out.persist(Write::Shutdown(true));
+            out.persist(StoreWrite::Shutdown(true));
             self.is_shut_down = true;
             self.is_shutdown_stored = true;
         }
@@ -291,39 +291,39 @@ impl Fleet {
     ///
     /// The store marks the system as shut down until every node runs. Otherwise, if the registry
     /// restarted meanwhile, it would take the nodes that are still down for deliberately stopped.
-    pub(crate) fn note_startup(&mut self, is_starting: bool, out: &mut Output) {
-        let is_down = |managed: &Managed| managed.is_wanted() && !managed.is_running();
+    pub(crate) fn note_startup(&mut self, is_starting: bool, out: &mut TurnOutput) {
+        let is_down = |managed: &ManagedNode| managed.should_run() && !managed.is_running();
         let is_startup_incomplete = is_starting && self.managed.values().any(is_down);
 
         let should_store_shutdown = self.is_shut_down || is_startup_incomplete;
         if self.is_shutdown_stored != should_store_shutdown {
             self.is_shutdown_stored = should_store_shutdown;
-            out.persist(Write::Shutdown(should_store_shutdown));
+            out.persist(StoreWrite::Shutdown(should_store_shutdown));
         }
     }
 
     /// Makes sure that a node number is never assigned again.
-    pub(crate) fn reserve(&mut self, number: u64, out: &mut Output) {
-        if number > self.highest_number {
-            out.persist(Write::HighestNumber(number));
-            self.highest_number = number;
+    pub(crate) fn reserve_number(&mut self, number: u64, out: &mut TurnOutput) {
+        if number > self.highest_reserved_number {
+            out.persist(StoreWrite::HighestNumber(number));
+            self.highest_reserved_number = number;
         }
     }
 
     /// Sets the candidates that are not needed. One that was already surplus keeps its time.
     pub(crate) fn set_surplus(&mut self, labels: Vec<NodeId>, now: Now) {
-        self.surplus.retain(|label, _| labels.contains(label));
+        self.surplus_since.retain(|label, _| labels.contains(label));
         for label in labels {
-            self.surplus.entry(label).or_insert(now);
+            self.surplus_since.entry(label).or_insert(now);
         }
     }
 
     /// Records whether an added node joined. If it did not, the next is added after a back-off.
     pub(crate) fn note_join(&mut self, has_joined: bool, now: Now) {
         if has_joined {
-            self.spawns = Backoff::default();
+            self.spawn_backoff = RestartBackoff::default();
         } else {
-            self.spawns.crashed(now, Urgency::Learner);
+            self.spawn_backoff.note_crash(now, RestartUrgency::Learner);
         }
     }
 
@@ -337,18 +337,18 @@ impl Fleet {
         if let Some(label) = &record.instance
             && let Some(managed) = self.managed.get_mut(label)
         {
-            managed.backoff.healthy(is_healthy, now);
+            managed.backoff.note_health(is_healthy, now);
         }
     }
 
     /// Adds or replaces the records of managed nodes, and stores them in one write.
-    pub(crate) fn put(&mut self, records: Vec<ManagedRecord>, out: &mut Output) {
-        out.persist(Write::Managed(records.clone()));
+    pub(crate) fn put(&mut self, records: Vec<ManagedRecord>, out: &mut TurnOutput) {
+        out.persist(StoreWrite::ManagedNodes(records.clone()));
         for record in records {
             self.managed
                 .entry(record.label.clone())
                 .and_modify(|managed| managed.record = record.clone())
-                .or_insert_with(|| Managed::new(record));
+                .or_insert_with(|| ManagedNode::new(record));
         }
     }
 
@@ -356,17 +356,17 @@ impl Fleet {
     pub(crate) fn update(
         &mut self,
         label: &NodeId,
-        out: &mut Output,
+        out: &mut TurnOutput,
         change: impl FnOnce(&mut ManagedRecord),
     ) {
         if let Some(managed) = self.managed.get_mut(label) {
             change(&mut managed.record);
-            out.persist(Write::Managed(vec![managed.record.clone()]));
+            out.persist(StoreWrite::ManagedNodes(vec![managed.record.clone()]));
         }
     }
 
     /// Records an instance that the runtime started on the registry's request.
-    pub(crate) fn spawned(&mut self, instance: Instance, out: &mut Output) {
+    pub(crate) fn note_spawned(&mut self, instance: Instance, out: &mut TurnOutput) {
         let node = instance.node.clone();
         let runtime = instance.info.clone();
         let Some(managed) = self.managed.get_mut(&node) else {
@@ -375,26 +375,26 @@ impl Fleet {
         let is_first_start =
             managed.record.origin == InstanceOrigin::Registry && managed.record.generation == 1;
 
-        managed.apply(Transition::Spawned(out.at.now));
+        managed.apply(InstanceTransition::Spawned(out.at.now));
         managed.has_data = true;
-        managed.backoff.started();
+        managed.backoff.note_start();
         self.update(&node, out, |record| record.instance = Some(instance));
 
         if is_first_start {
             out.event(&ClusterEvent::Spawned { node, runtime });
         } else {
-            out.push(Effect::Count(Count::Restart));
+            out.push(Effect::RecordMetric(MetricEvent::Restart));
             out.event(&ClusterEvent::Restarted { node, runtime });
         }
     }
 
     /// Records an instance that the runtime reports as running. Returns whether an operator has
     /// started it after a deliberate stop.
-    pub(crate) fn seen(
+    pub(crate) fn note_running(
         &mut self,
         instance: Instance,
         running_since: Now,
-        out: &mut Output,
+        out: &mut TurnOutput,
     ) -> bool {
         let node = instance.node.clone();
         let runtime = instance.info.clone();
@@ -404,7 +404,7 @@ impl Fleet {
         let was_running = managed.is_running();
         let was_stopped = managed.record.stopped.is_some();
 
-        managed.apply(Transition::Seen(running_since));
+        managed.apply(InstanceTransition::ReportedRunning(running_since));
         let has_instance_changed = managed.record.instance.as_ref() != Some(&instance);
         if has_instance_changed || was_stopped {
             self.update(&node, out, |record| {
@@ -423,20 +423,20 @@ impl Fleet {
 
     /// Marks a node as being stopped, so that its next exit is attributed to the registry. Returns
     /// the instance to stop, if one runs.
-    pub(crate) fn stop(&mut self, label: &NodeId) -> Option<Instance> {
+    pub(crate) fn mark_stopping(&mut self, label: &NodeId) -> Option<Instance> {
         let managed = self.managed.get_mut(label)?;
-        managed.apply(Transition::StopRequested);
+        managed.apply(InstanceTransition::StopRequested);
         managed.running_instance().cloned()
     }
 
-    /// Works like [`Self::stop`], for a node that is to run again. It also stores the order, so
+    /// Works like [`Self::mark_stopping`], for a node that is to run again. It also stores the order, so
     /// that a later registry process does not mistake the exit for a deliberate stop.
-    pub(crate) fn order_stop(&mut self, label: &NodeId, out: &mut Output) -> Option<Instance> {
-        let instance = self.stop(label)?;
+    pub(crate) fn order_stop(&mut self, label: &NodeId, out: &mut TurnOutput) -> Option<Instance> {
+        let instance = self.mark_stopping(label)?;
 
         let managed = self.managed.get_mut(label)?;
         if !managed.record.awaits_stop() {
-            managed.inherits_stop = false;
+            managed.is_stop_order_inherited = false;
             let token = Some(instance.token.clone());
             self.update(label, out, |record| record.stop_ordered = token);
         }
@@ -445,7 +445,12 @@ impl Fleet {
 
     /// Matches an exit with the stop order on record, if there is one. Returns whether the exit was
     /// caused by a late call to the runtime, such as that of an earlier registry process.
-    fn settle_stop_order(&mut self, label: &NodeId, exit: &Exit, out: &mut Output) -> bool {
+    fn settle_stop_order(
+        &mut self,
+        label: &NodeId,
+        exit: &InstanceExit,
+        out: &mut TurnOutput,
+    ) -> bool {
         let Some(managed) = self.managed.get(label) else {
             return false;
         };
@@ -455,10 +460,10 @@ impl Fleet {
 
         // The instance exited cleanly although this process is not stopping it.
         let is_late_stop =
-            *exit == Exit::Clean && !managed.is_stopping() && !mutant!(LateStopObeyed);
+            *exit == InstanceExit::Clean && !managed.is_stopping() && !mutant!(LateStopObeyed);
 
         // Keep the order only while the call of an earlier registry process may still arrive.
-        let may_call_still_arrive = managed.inherits_stop && !is_late_stop;
+        let may_call_still_arrive = managed.is_stop_order_inherited && !is_late_stop;
         if !may_call_still_arrive {
             self.update(label, out, |record| record.stop_ordered = None);
         }
@@ -466,7 +471,12 @@ impl Fleet {
     }
 
     /// Stores that a node was stopped on purpose, so that the registry does not start it again.
-    pub(crate) fn stopped(&mut self, label: &NodeId, how: Stop, out: &mut Output) {
+    pub(crate) fn store_deliberate_stop(
+        &mut self,
+        label: &NodeId,
+        how: DeliberateStop,
+        out: &mut TurnOutput,
+    ) {
         out.event(&ClusterEvent::Stopped {
             node: label.clone(),
             how,
@@ -475,12 +485,12 @@ impl Fleet {
     }
 
     /// Records that an instance exited, or could not be started.
-    pub(crate) fn exited(
+    pub(crate) fn note_exit(
         &mut self,
         label: &NodeId,
-        exit: Exit,
-        urgency: Urgency,
-        out: &mut Output,
+        exit: InstanceExit,
+        urgency: RestartUrgency,
+        out: &mut TurnOutput,
     ) {
         let is_late_stop = self.settle_stop_order(label, &exit, out);
         let Some(managed) = self.managed.get_mut(label) else {
@@ -493,44 +503,44 @@ impl Fleet {
             EndCause::ByRegistry
         } else if is_late_stop {
             // Treat a late stop as a crash, so that the node is restarted and keeps its seat.
-            EndCause::Crash(Crash::Unseen)
+            EndCause::Crash(CrashCause::ExitStatusUnknown)
         } else {
             match exit {
-                Exit::Clean => EndCause::Stopped(Stop::ByHand),
-                Exit::Crash(how) => EndCause::Crash(how),
+                InstanceExit::Clean => EndCause::Stopped(DeliberateStop::ByHand),
+                InstanceExit::Crash(how) => EndCause::Crash(how),
             }
         };
         managed.has_data = true;
-        managed.apply(Transition::Exited(InstanceEnd {
-            how: cause.clone(),
-            at: now,
+        managed.apply(InstanceTransition::Exited(InstanceEnd {
+            cause: cause.clone(),
+            observed_at: now,
         }));
 
         match cause {
             EndCause::ByRegistry => out.event(&ClusterEvent::StoppedByRegistry { node }),
             EndCause::Stopped(how) => {
                 self.note_stop(now);
-                self.stopped(label, how, out);
+                self.store_deliberate_stop(label, how, out);
             }
             EndCause::Crash(how) => {
                 let delay = match &how {
-                    Crash::StartFailed { fault } => {
-                        managed.backoff.refused(now, urgency, fault.clone())
+                    CrashCause::StartFailed { fault } => {
+                        managed.backoff.note_refusal(now, urgency, fault.clone())
                     }
-                    _ => managed.backoff.crashed(now, urgency),
+                    _ => managed.backoff.note_crash(now, urgency),
                 };
                 out.event(&ClusterEvent::Exited {
                     node,
                     how,
                     wait_ms: delay.as_millis() as u64,
-                    crashes: managed.backoff.crashes(),
+                    crashes: managed.backoff.consecutive_crashes(),
                 });
             }
         }
     }
 
     /// Records a listing of the runtime: which nodes have an instance there, and which have data.
-    pub(crate) fn listed(
+    pub(crate) fn note_listing(
         &mut self,
         with_instance: &BTreeSet<NodeId>,
         with_data: &BTreeSet<NodeId>,
@@ -550,7 +560,7 @@ impl Fleet {
         self.orphans = Some(orphans);
 
         for (label, managed) in &mut self.managed {
-            managed.apply(Transition::Listed(with_instance.contains(label)));
+            managed.apply(InstanceTransition::Listed(with_instance.contains(label)));
 
             // A running node does not prove that its data is here: a registry on a copy of the
             // store also finds the processes that the active registry has started.
@@ -561,8 +571,8 @@ impl Fleet {
     }
 
     /// Drops a removed instance from the store, together with the registered node that it ran.
-    pub(crate) fn forget(&mut self, label: &NodeId, node: Option<NodeId>, out: &mut Output) {
-        out.persist(Write::Forget {
+    pub(crate) fn forget(&mut self, label: &NodeId, node: Option<NodeId>, out: &mut TurnOutput) {
+        out.persist(StoreWrite::ForgetNode {
             managed: label.clone(),
             node,
         });

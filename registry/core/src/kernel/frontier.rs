@@ -30,7 +30,7 @@ pub(crate) fn highest(state: &KernelState) -> Option<Frontier> {
     if let Some(archived) = archive_ahead.and_then(|archive| archive.frontier) {
         return Some(archived);
     }
-    Some(Frontier::from(state.certified()?).with_timeline(chain.timeline()))
+    Some(Frontier::from(state.highest_certificate()?).with_timeline(chain.timeline()))
 }
 
 /// Returns the proofs of the frontier for a node whose next block is governed by `epoch`. The
@@ -41,7 +41,7 @@ pub fn proofs_for(state: &KernelState, key: &PublicKey, epoch: Epoch) -> Frontie
         return proofs;
     };
 
-    let archived_certificates = state.archives.unverified(chain, key);
+    let archived_certificates = state.archives.unverified_certificates(chain, key);
     proofs
         .certificates
         .extend(archived_certificates.take(FrontierProofs::MAX).cloned());
@@ -59,7 +59,7 @@ pub fn proofs_for(state: &KernelState, key: &PublicKey, epoch: Epoch) -> Frontie
     for (set, successor) in ended_epochs {
         proofs
             .certificates
-            .extend(state.certificates.of(set.epoch()).cloned());
+            .extend(state.certificates.highest_of_epoch(set.epoch()).cloned());
 
         // If a recovery ended the epoch, no block shows that, and the record itself is the proof.
         if successor.record.kind.takes_effect_between_blocks() && record_bytes < MAX_RECORD_BYTES {
@@ -72,7 +72,7 @@ pub fn proofs_for(state: &KernelState, key: &PublicKey, epoch: Epoch) -> Frontie
 
 /// Returns whether a validator that starts in `epoch` must not vote, even if it can verify no
 /// proof. That is so if an archive has a later epoch, or if the chain was restarted after `epoch`.
-pub fn holds(state: &KernelState, epoch: Epoch) -> bool {
+pub fn must_hold_validator(state: &KernelState, epoch: Epoch) -> bool {
     let Some(chain) = state.membership.chain() else {
         return false;
     };
@@ -87,14 +87,14 @@ pub fn holds(state: &KernelState, epoch: Epoch) -> bool {
 /// Returns whether a validator that was held at its start stays held. A restarted registry must not
 /// release the validator before it has read the archive again.
 pub(crate) fn keeps_holding(state: &KernelState, epoch: Epoch) -> bool {
-    let awaits_archive = state.archives.is_unread() && !mutant!(ReleasedBeforeArchive);
-    awaits_archive || holds(state, epoch)
+    let awaits_archive = state.archives.lacks_first_report() && !mutant!(ReleasedBeforeArchive);
+    awaits_archive || must_hold_validator(state, epoch)
 }
 
 /// Returns the nodes that have sent a heartbeat, each with its last one.
 fn last_heartbeats(state: &KernelState) -> impl Iterator<Item = (&Node, &Heartbeat)> {
     state.nodes.all().values().filter_map(|node| {
-        let (_, heartbeat) = node.live.beat.as_ref()?;
+        let (_, heartbeat) = node.volatile.last_heartbeat.as_ref()?;
         Some((node, heartbeat))
     })
 }
@@ -129,7 +129,7 @@ fn continues_old_timeline(state: &KernelState, chain: &TrackedChain, archive: &A
     // The last heartbeat of a stopped validator still says that it votes. So count only heartbeats
     // that are recent, compared with the newest heartbeat of any node.
     let nodes = state.nodes.all().values();
-    let heartbeats = nodes.filter_map(|node| Some((node, node.live.beat.as_ref()?)));
+    let heartbeats = nodes.filter_map(|node| Some((node, node.volatile.last_heartbeat.as_ref()?)));
     let newest_heartbeat_at = heartbeats.clone().map(|(_, (at, _))| *at).max();
     let is_recent = |at: Now| Some(at + state.rules.timings.unhealthy_after) > newest_heartbeat_at;
 
@@ -144,7 +144,7 @@ fn continues_old_timeline(state: &KernelState, chain: &TrackedChain, archive: &A
 
 /// Returns why the site must not heal: it has forked from its archive, or is an old copy.
 pub(crate) fn fence(state: &KernelState, now: Now) -> Option<Fence> {
-    if let Some(height) = state.archives.fork() {
+    if let Some(height) = state.archives.fork_height() {
         return Some(Fence::Forked {
             height,
             platform: state.rules.platform,
@@ -181,7 +181,7 @@ pub(crate) fn is_quarantined(state: &KernelState, node: &Node) -> bool {
     let Some(chain) = state.membership.chain() else {
         return false;
     };
-    let Some((_, heartbeat)) = &node.live.beat else {
+    let Some((_, heartbeat)) = &node.volatile.last_heartbeat else {
         return false;
     };
 

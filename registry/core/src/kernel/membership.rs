@@ -20,17 +20,17 @@ use axolotl_common::{
 };
 
 use self::{
-    chain::{ChainReport, EpochNews, TrackedChain},
+    chain::{ChainReport, PendingRecordOutcome, TrackedChain},
     proposals::TrackedProposal,
-    succession::Succession,
+    succession::SuccessorPoll,
 };
 use crate::{
     Now,
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, Output},
-        rules::Rules,
-        stored::{Stored, StoredEpoch, StoredGenesis, StoredTarget, Write},
+        effect::{Effect, TurnOutput},
+        rules::ClusterRules,
+        stored::{StoreContents, StoreWrite, StoredEpoch, StoredGenesis, StoredTarget},
     },
 };
 
@@ -43,18 +43,21 @@ const SIGNATURE_TIMEOUT: Now = Now::from_secs(30);
 pub struct Membership {
     chain: Option<TrackedChain>,
     /// Hash of a genesis that a node reported although this store has none.
-    foreign: Option<Hash>,
-    is_foreign_stored: bool,
+    foreign_genesis: Option<Hash>,
+    is_foreign_genesis_stored: bool,
     /// The desired number of validators on a chain without owners.
-    target: usize,
+    target_validators: usize,
     /// The epoch in force, and the head when this process first saw it in force.
-    entered: (Epoch, Height),
-    succession: Succession,
+    epoch_first_seen: (Epoch, Height),
+    successor_poll: SuccessorPoll,
 }
 
 impl Membership {
     /// Rebuilds the membership from the store.
-    pub(crate) fn restored(stored: &Stored, rules: &Rules) -> Result<Self, GenesisError> {
+    pub(crate) fn restored(
+        stored: &StoreContents,
+        rules: &ClusterRules,
+    ) -> Result<Self, GenesisError> {
         let chain = match &stored.genesis {
             Some(genesis) => {
                 let mut chain = TrackedChain::new(genesis.read()?, genesis.record.clone());
@@ -72,7 +75,7 @@ impl Membership {
         };
 
         // An operator's request overrides the setting, but only until the setting is changed.
-        let target_validators = match stored.target {
+        let target_validators = match stored.validator_target {
             Some(request) if request.setting == rules.target_nodes => {
                 request.target.clamp(rules.min_nodes, rules.max_nodes)
             }
@@ -81,11 +84,11 @@ impl Membership {
 
         Ok(Self {
             chain,
-            foreign: stored.foreign,
-            is_foreign_stored: stored.foreign.is_some(),
-            target: target_validators,
-            entered: (Epoch(0), Height(0)),
-            succession: Succession::default(),
+            foreign_genesis: stored.foreign_genesis,
+            is_foreign_genesis_stored: stored.foreign_genesis.is_some(),
+            target_validators,
+            epoch_first_seen: (Epoch(0), Height(0)),
+            successor_poll: SuccessorPoll::default(),
         })
     }
 
@@ -101,15 +104,15 @@ impl Membership {
     }
 
     /// Returns the hash of a genesis that a node reported although this store has none.
-    pub fn foreign(&self) -> Option<Hash> {
-        self.foreign
+    pub fn foreign_genesis(&self) -> Option<Hash> {
+        self.foreign_genesis
     }
 
     /// Returns the desired number of validators: the setting, or an operator's later request. On a
     /// chain with owners it is the number of their seats.
-    pub fn target(&self) -> usize {
+    pub fn target_validators(&self) -> usize {
         self.ownership()
-            .map_or(self.target, |ownership| ownership.seats.len())
+            .map_or(self.target_validators, |ownership| ownership.seats.len())
     }
 
     /// Returns the owners in force; `None` on a chain without owners.
@@ -118,8 +121,8 @@ impl Membership {
     }
 
     /// Returns the epoch in force, and the head when this process first saw it in force.
-    pub(crate) fn entered(&self) -> (Epoch, Height) {
-        let (epoch, head) = self.entered;
+    pub(crate) fn epoch_first_seen(&self) -> (Epoch, Height) {
+        let (epoch, head) = self.epoch_first_seen;
         (epoch, head.max(self.origin().height()))
     }
 
@@ -132,36 +135,39 @@ impl Membership {
     /// Returns whether a key has a seat in the epoch in force, or in a record that may take force.
     pub fn has_or_gets_seat(&self, key: &PublicKey) -> bool {
         self.chain.as_ref().is_some_and(|chain| {
-            chain.validators.contains(key) || chain.called().any(|member| member.public_key == *key)
+            chain.validators.contains(key)
+                || chain
+                    .upcoming_members()
+                    .any(|member| member.public_key == *key)
         })
     }
 
-    pub(crate) fn set_target(&mut self, target: StoredTarget, out: &mut Output) {
-        out.persist(Write::Target(target));
-        self.target = target.target;
+    pub(crate) fn set_target(&mut self, target: StoredTarget, out: &mut TurnOutput) {
+        out.persist(StoreWrite::ValidatorTarget(target));
+        self.target_validators = target.target;
     }
 
-    pub(crate) fn set_entered(&mut self, epoch: Epoch, head: Height) {
-        self.entered = (epoch, head);
+    pub(crate) fn set_epoch_first_seen(&mut self, epoch: Epoch, head: Height) {
+        self.epoch_first_seen = (epoch, head);
     }
 
     /// Records that a node reported a genesis although this store has none, which rules out forming
     /// one. Only a trusted node's report is stored. Otherwise any node with the join token could
     /// make the store unusable for ever.
-    pub(crate) fn note_foreign(
+    pub(crate) fn note_foreign_genesis(
         &mut self,
         genesis: Hash,
         is_trusted: bool,
         key: &PublicKey,
-        out: &mut Output,
+        out: &mut TurnOutput,
     ) {
-        if is_trusted && !self.is_foreign_stored {
-            out.persist(Write::ForeignGenesis(genesis));
-            self.is_foreign_stored = true;
+        if is_trusted && !self.is_foreign_genesis_stored {
+            out.persist(StoreWrite::ForeignGenesis(genesis));
+            self.is_foreign_genesis_stored = true;
         }
 
-        if self.foreign.is_none() {
-            self.foreign = Some(genesis);
+        if self.foreign_genesis.is_none() {
+            self.foreign_genesis = Some(genesis);
             out.event(&ClusterEvent::StoreLost {
                 peer_id: key.peer_id(),
                 genesis,
@@ -170,13 +176,13 @@ impl Membership {
     }
 
     /// Stores the genesis, and starts to track its chain.
-    pub(crate) fn form(
+    pub(crate) fn store_genesis(
         &mut self,
         document: GenesisDocument,
         record: SignedRecord,
-        out: &mut Output,
+        out: &mut TurnOutput,
     ) {
-        out.persist(Write::Genesis(Box::new(StoredGenesis {
+        out.persist(StoreWrite::Genesis(Box::new(StoredGenesis {
             document: document.value().clone(),
             hash: (!document.has_alloc()).then(|| document.hash()),
             record: record.clone(),
@@ -185,26 +191,31 @@ impl Membership {
     }
 
     /// Stores a record that is not in force yet. Its source determines whether it becomes pending.
-    pub(crate) fn add(&mut self, signed: SignedRecord, source: Source, out: &mut Output) {
+    pub(crate) fn add_record(
+        &mut self,
+        signed: SignedRecord,
+        source: NewRecordSource,
+        out: &mut TurnOutput,
+    ) {
         let Some(chain) = &mut self.chain else { return };
         let in_force = chain.validators.epoch();
         let pending_epoch =
             |chain: &TrackedChain| chain.pending.as_ref().map(|signed| signed.record.number);
 
         match source {
-            Source::Planner => {
+            NewRecordSource::Planner => {
                 chain.pending = Some(signed.clone());
                 chain.pending_since = out.at.now;
             }
-            Source::Recovery(_) => chain.pending = Some(signed.clone()),
-            Source::Reported => {
+            NewRecordSource::Recovery(_) => chain.pending = Some(signed.clone()),
+            NewRecordSource::Reported => {
                 // A reported record must not displace a newer one.
                 let newest_epoch = pending_epoch(chain).max(Some(in_force));
                 if Some(signed.record.number) > newest_epoch {
                     chain.pending = Some(signed.clone());
                 }
             }
-            Source::AdoptedBlock => chain.pending = None,
+            NewRecordSource::AdoptedBlock => chain.pending = None,
         }
         chain.add(signed.clone());
 
@@ -214,13 +225,15 @@ impl Membership {
             pending: pending_epoch(chain),
         };
         out.persist(match source {
-            Source::Planner | Source::Reported => Write::Record { signed, epoch },
-            Source::Recovery(ballot) => Write::RecoveryRecord {
+            NewRecordSource::Planner | NewRecordSource::Reported => {
+                StoreWrite::Record { signed, epoch }
+            }
+            NewRecordSource::Recovery(ballot) => StoreWrite::RecoveryRecord {
                 ballot,
                 signed,
                 epoch,
             },
-            Source::AdoptedBlock => Write::Learned { signed, epoch },
+            NewRecordSource::AdoptedBlock => StoreWrite::LearnedRecord { signed, epoch },
         });
         out.push(Effect::NotifyStreams);
     }
@@ -232,13 +245,13 @@ impl Membership {
         authority: &PublicKey,
         number: Epoch,
         signature: Signature,
-        out: &mut Output,
+        out: &mut TurnOutput,
     ) {
         let Some(chain) = self.chain.as_mut() else {
             return;
         };
         let unsigned = chain
-            .unsigned()
+            .unsigned_record()
             .filter(|pending| pending.record.number == number);
         let Some(mut signed) = unsigned.cloned() else {
             return;
@@ -248,7 +261,7 @@ impl Membership {
         if !signed.verify(&chain.document.chain(), authority) {
             return;
         }
-        out.persist(Write::Signature(Box::new(signed.clone())));
+        out.persist(StoreWrite::Signature(Box::new(signed.clone())));
         chain.add(signed.clone());
 
         // Only a planned record can be signed too late. The record of a recovery must take force
@@ -256,7 +269,7 @@ impl Membership {
         let signing_time = out.at.now.saturating_sub(chain.pending_since);
         if signed.record.kind.is_planned() && signing_time > SIGNATURE_TIMEOUT {
             chain.pending = None;
-            out.persist(Write::Epoch(StoredEpoch {
+            out.persist(StoreWrite::Epoch(StoredEpoch {
                 in_force: chain.validators.epoch(),
                 pending: None,
             }));
@@ -272,9 +285,19 @@ impl Membership {
 
     /// Stores the valid approvals that a proposal lacks, so that they survive a restart of all
     /// nodes, which keep approvals only in memory.
-    pub(crate) fn add_approvals(&mut self, epoch: Epoch, offered: &[Approval], out: &mut Output) {
+    pub(crate) fn add_approvals(
+        &mut self,
+        epoch: Epoch,
+        offered: &[Approval],
+        out: &mut TurnOutput,
+    ) {
         let Some(chain) = &mut self.chain else { return };
-        let Some(TrackedProposal { signed, old, .. }) = chain.proposal(epoch) else {
+        let Some(TrackedProposal {
+            signed,
+            old_set: old,
+            ..
+        }) = chain.proposal(epoch)
+        else {
             return;
         };
 
@@ -288,7 +311,7 @@ impl Membership {
 
         let mut signed = signed.clone();
         signed.approvals.extend(new_approvals);
-        out.persist(Write::Signature(Box::new(signed.clone())));
+        out.persist(StoreWrite::Signature(Box::new(signed.clone())));
 
         if let Some(pending) = &mut chain.pending
             && pending.record.number == epoch
@@ -301,26 +324,30 @@ impl Membership {
 
     /// Applies the nodes' reports to the pending record. Returns whether that record is settled:
     /// it expired, or it or a record that it replaced took force.
-    pub(crate) fn follow(&mut self, reports: &[ChainReport], out: &mut Output) -> bool {
+    pub(crate) fn settle_pending_record(
+        &mut self,
+        reports: &[ChainReport],
+        out: &mut TurnOutput,
+    ) -> bool {
         let Some(chain) = &mut self.chain else {
             return false;
         };
-        let Some(outcome) = chain.news(reports) else {
+        let Some(outcome) = chain.pending_outcome(reports) else {
             return false;
         };
 
         let without_pending = |in_force| {
-            Write::Epoch(StoredEpoch {
+            StoreWrite::Epoch(StoredEpoch {
                 in_force,
                 pending: None,
             })
         };
         match outcome {
-            EpochNews::InForce(epoch) => {
+            PendingRecordOutcome::InForce(epoch) => {
                 out.persist(without_pending(epoch));
                 enter_and_announce(chain, epoch, out);
             }
-            EpochNews::Void(epoch) => {
+            PendingRecordOutcome::Void(epoch) => {
                 out.persist(without_pending(chain.validators.epoch()));
                 chain.pending = None;
                 out.push(Effect::NotifyStreams);
@@ -333,24 +360,31 @@ impl Membership {
 
     /// Returns the validators to ask which record succeeded their epoch, and records the request.
     /// Returns `None` if they were asked too recently.
-    pub(crate) fn ask_successor(&mut self, now: Now) -> Option<&ValidatorSet> {
+    pub(crate) fn start_successor_poll(&mut self, now: Now) -> Option<&ValidatorSet> {
         let chain = self.chain.as_ref()?;
-        self.succession.ask(now).then_some(&chain.validators)
+        self.successor_poll
+            .try_ask(now)
+            .then_some(&chain.validators)
     }
 
     /// Counts a validator's report of the record that succeeded its epoch. Once enough validators
     /// agree, stores that record and puts it into force. Returns whether that happened.
-    pub(crate) fn learn(&mut self, key: PublicKey, signed: SignedRecord, out: &mut Output) -> bool {
+    pub(crate) fn on_successor_reported(
+        &mut self,
+        key: PublicKey,
+        signed: SignedRecord,
+        out: &mut TurnOutput,
+    ) -> bool {
         let Some(chain) = &mut self.chain else {
             return false;
         };
-        let Some(signed) = self.succession.count(chain, key, signed) else {
+        let Some(signed) = self.successor_poll.count_answer(chain, key, signed) else {
             return false;
         };
 
         let in_force = signed.record.number;
         tracing::warn!(epoch = %in_force, "the store was missing an epoch; learned it from the validators");
-        out.persist(Write::Learned {
+        out.persist(StoreWrite::LearnedRecord {
             signed: Box::new(signed.clone()),
             epoch: StoredEpoch {
                 in_force,
@@ -365,7 +399,7 @@ impl Membership {
 
 /// Where a new record comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Source {
+pub(crate) enum NewRecordSource {
     /// This registry planned the record.
     Planner,
     /// The record completes this registry's recovery under the given ballot.
@@ -378,7 +412,7 @@ pub(crate) enum Source {
 }
 
 /// Puts an epoch into force, and announces that. The caller must have persisted the change.
-fn enter_and_announce(chain: &mut TrackedChain, epoch: Epoch, out: &mut Output) {
+fn enter_and_announce(chain: &mut TrackedChain, epoch: Epoch, out: &mut TurnOutput) {
     chain.enter(epoch);
 
     let set = &chain.validators;

@@ -18,11 +18,11 @@ use self::disk::{DiskContext, DiskTrend};
 use crate::{
     Now,
     types::{
-        effect::{Effect, Moment, Output},
+        effect::{Effect, Moment, TurnOutput},
         node::NodeRecord,
-        rate::{Bucket, UNKNOWN_BURST, UNKNOWN_PER_SECOND},
+        rate::{TokenBucket, UNKNOWN_BURST, UNKNOWN_PER_SECOND},
         refusal::CallRefusal,
-        stored::Write,
+        stored::StoreWrite,
     },
 };
 
@@ -36,7 +36,10 @@ const FULL_BELOW_BYTES: u64 = 16 << 20;
 impl Node {
     /// Returns the last heartbeat of the node's current process, however old it is.
     pub(crate) fn last_heartbeat(&self) -> Option<&Heartbeat> {
-        self.live.beat.as_ref().map(|(_, heartbeat)| heartbeat)
+        self.volatile
+            .last_heartbeat
+            .as_ref()
+            .map(|(_, heartbeat)| heartbeat)
     }
 
     /// Returns whether the node reports that its data directory has vanished.
@@ -47,12 +50,14 @@ impl Node {
 
     /// Returns whether the node last reported that its disk or consensus thread does not respond.
     pub fn is_hung(&self) -> bool {
-        self.live.beat.is_some() && self.live.hung_since.is_some()
+        self.volatile.last_heartbeat.is_some() && self.volatile.hung_since.is_some()
     }
 
     /// Returns the free bytes that the node last reported, if they were too few for it to run.
-    pub(crate) fn full_disk(&self) -> Option<u64> {
-        self.live.free_bytes.filter(|free| *free < FULL_BELOW_BYTES)
+    pub(crate) fn free_bytes_if_disk_full(&self) -> Option<u64> {
+        self.volatile
+            .free_bytes
+            .filter(|free| *free < FULL_BELOW_BYTES)
     }
 
     /// Returns how the node retains blocks, according to its last heartbeat.
@@ -80,26 +85,26 @@ impl Node {
 
 /// The registered nodes.
 #[derive(Clone, Debug)]
-pub struct Nodes {
+pub struct RegisteredNodes {
     nodes: BTreeMap<NodeId, Node>,
-    keys: BTreeMap<PublicKey, NodeId>,
+    labels_by_key: BTreeMap<PublicKey, NodeId>,
     /// The rate limit that all unregistered keys share.
-    unknown: Bucket,
+    unknown_keys_rate_limit: TokenBucket,
     /// A separate rate limit for unregistered keys that the registry expects, such as those of
     /// validators and of managed instances. Otherwise strangers could keep a replacement from
     /// registering.
-    instances: Bucket,
+    expected_keys_rate_limit: TokenBucket,
 }
 
-impl Nodes {
+impl RegisteredNodes {
     /// Builds the table from the records in the store.
     pub(crate) fn restored(records: impl Iterator<Item = NodeRecord>) -> Self {
-        let rate_limit = Bucket::new(UNKNOWN_PER_SECOND, UNKNOWN_BURST);
+        let rate_limit = TokenBucket::new(UNKNOWN_PER_SECOND, UNKNOWN_BURST);
         let mut nodes = Self {
             nodes: BTreeMap::new(),
-            keys: BTreeMap::new(),
-            unknown: rate_limit.clone(),
-            instances: rate_limit,
+            labels_by_key: BTreeMap::new(),
+            unknown_keys_rate_limit: rate_limit.clone(),
+            expected_keys_rate_limit: rate_limit,
         };
 
         for record in records {
@@ -115,17 +120,17 @@ impl Nodes {
 
     /// Returns the labels by key.
     pub fn labels(&self) -> &BTreeMap<PublicKey, NodeId> {
-        &self.keys
+        &self.labels_by_key
     }
 
     /// Returns the node with this key.
     pub fn by_key(&self, key: &PublicKey) -> Option<&Node> {
-        self.nodes.get(self.keys.get(key)?)
+        self.nodes.get(self.labels_by_key.get(key)?)
     }
 
     /// Returns the nodes that registered after `earlier`, and asked for the label that `earlier`
     /// has or asked for. That happens when a machine is rebuilt, or its key is rotated.
-    pub(crate) fn namesakes<'a>(
+    pub(crate) fn successors_by_label<'a>(
         &'a self,
         earlier: &'a NodeRecord,
     ) -> impl Iterator<Item = &'a NodeRecord> {
@@ -153,39 +158,46 @@ impl Nodes {
 
     /// Returns the node with this key.
     fn by_key_mut(&mut self, key: &PublicKey) -> Option<&mut Node> {
-        self.nodes.get_mut(self.keys.get(key)?)
+        self.nodes.get_mut(self.labels_by_key.get(key)?)
     }
 
     /// Adds or replaces a node's record in memory. `registered_at` is set if the record comes from
     /// a registration, which also counts as a sign of life.
     pub fn apply_record(&mut self, record: NodeRecord, registered_at: Option<Now>) {
-        self.keys.insert(record.public_key, record.label.clone());
+        self.labels_by_key
+            .insert(record.public_key, record.label.clone());
         let Some(node) = self.nodes.get_mut(&record.label) else {
-            let live = Live::new(&record, registered_at);
-            self.nodes
-                .insert(record.label.clone(), Node { record, live });
+            let live = VolatileNodeState::new(&record, registered_at);
+            self.nodes.insert(
+                record.label.clone(),
+                Node {
+                    record,
+                    volatile: live,
+                },
+            );
             return;
         };
 
         // The reports and the request counter of the previous incarnation no longer apply.
         if node.record.incarnation != record.incarnation {
-            node.live.beat = None;
-            node.live.caught_up_since = None;
-            node.live.counter = record.counter;
+            node.volatile.last_heartbeat = None;
+            node.volatile.caught_up_since = None;
+            node.volatile.highest_request_counter = record.counter;
         }
-        node.live.counter = node.live.counter.max(record.counter);
+        node.volatile.highest_request_counter =
+            node.volatile.highest_request_counter.max(record.counter);
 
         // A stop directive that was queued after a drained node had exited would stop the node's
         // next process.
         if record.leaving.is_none() {
-            node.live
-                .orders
+            node.volatile
+                .queued_directives
                 .retain(|directive| !matches!(directive, Directive::Stop { .. }));
         }
 
         if registered_at.is_some() {
-            node.live.heard = registered_at;
-            node.live.heard_ms = record.registered_ms;
+            node.volatile.last_seen_at = registered_at;
+            node.volatile.last_seen_wall_ms = record.registered_ms;
         }
         node.record = record;
     }
@@ -193,30 +205,35 @@ impl Nodes {
     /// Forgets a registered node that was removed.
     pub fn forget(&mut self, label: &NodeId) {
         if let Some(node) = self.nodes.remove(label) {
-            self.keys.remove(&node.record.public_key);
+            self.labels_by_key.remove(&node.record.public_key);
         }
     }
 
     /// Checks a signed request against replay and against the key's rate limit. The request's
-    /// `counter` must be above the last one of the same key and incarnation.
+    /// `highest_request_counter` must be above the last one of the same key and incarnation.
     ///
     /// # Errors
     /// [`CallRefusal::Replay`] or [`CallRefusal::TooMany`].
-    pub fn count(&mut self, now: Now, key: &PublicKey, counter: u64) -> Result<(), CallRefusal> {
+    pub fn check_replay_and_rate(
+        &mut self,
+        now: Now,
+        key: &PublicKey,
+        counter: u64,
+    ) -> Result<(), CallRefusal> {
         let Some(node) = self.by_key_mut(key) else {
-            return self.count_unknown(now, false);
+            return self.check_rate_of_unknown_key(now, false);
         };
 
-        if counter <= node.live.counter {
+        if counter <= node.volatile.highest_request_counter {
             return Err(CallRefusal::Replay {
                 what: "counter",
                 got: counter,
-                last: node.live.counter,
+                last: node.volatile.highest_request_counter,
             });
         }
-        node.live.counter = counter;
+        node.volatile.highest_request_counter = counter;
 
-        if node.live.bucket.take(now) {
+        if node.volatile.request_rate_limit.try_take(now) {
             Ok(())
         } else {
             Err(CallRefusal::TooMany)
@@ -228,14 +245,18 @@ impl Nodes {
     ///
     /// # Errors
     /// [`CallRefusal::TooMany`].
-    pub fn count_unknown(&mut self, now: Now, is_expected: bool) -> Result<(), CallRefusal> {
+    pub fn check_rate_of_unknown_key(
+        &mut self,
+        now: Now,
+        is_expected: bool,
+    ) -> Result<(), CallRefusal> {
         let rate_limit = if is_expected {
-            &mut self.instances
+            &mut self.expected_keys_rate_limit
         } else {
-            &mut self.unknown
+            &mut self.unknown_keys_rate_limit
         };
 
-        if rate_limit.take(now) {
+        if rate_limit.try_take(now) {
             Ok(())
         } else {
             Err(CallRefusal::TooMany)
@@ -246,7 +267,7 @@ impl Nodes {
     ///
     /// # Errors
     /// When the key is unknown, or has another label.
-    pub fn speaks_for(&self, key: &PublicKey, label: &NodeId) -> Result<&Node, CallRefusal> {
+    pub fn check_label(&self, key: &PublicKey, label: &NodeId) -> Result<&Node, CallRefusal> {
         match self.by_key(key) {
             Some(node) if node.record.label == *label => Ok(node),
             Some(node) => Err(CallRefusal::NotYours {
@@ -263,11 +284,11 @@ impl Nodes {
 
     /// Queues a directive, to be sent to a node once. A directive about a recovery replaces any
     /// earlier one about a recovery that is still queued.
-    pub fn order(&mut self, label: &NodeId, directive: Directive) {
+    pub fn queue_directive(&mut self, label: &NodeId, directive: Directive) {
         let Some(node) = self.nodes.get_mut(label) else {
             return;
         };
-        let queue = &mut node.live.orders;
+        let queue = &mut node.volatile.queued_directives;
 
         if is_recovery_directive(&directive) {
             queue.retain(|queued| !is_recovery_directive(queued));
@@ -279,63 +300,63 @@ impl Nodes {
     }
 
     /// Queues a directive about the blocks that a node keeps, at most once per `interval`.
-    pub(crate) fn order_history(
+    pub(crate) fn queue_history_directive(
         &mut self,
         label: &NodeId,
         directive: Directive,
         interval: Duration,
-        out: &mut Output,
+        out: &mut TurnOutput,
     ) {
         let now = out.at.now;
-        let Some(Node { live, .. }) = self.nodes.get_mut(label) else {
+        let Some(Node { volatile: live, .. }) = self.nodes.get_mut(label) else {
             return;
         };
 
         // Drop the directive if no stream is open, because it would be out of date on delivery.
         // Drop it too if the queue is full, so that it displaces no other directive.
-        if live.stream == 0 || live.orders.len() >= MAX_DIRECTIVES {
+        if live.stream_number == 0 || live.queued_directives.len() >= MAX_DIRECTIVES {
             return;
         }
         if live
-            .history_ordered
+            .last_history_directive_at
             .is_some_and(|queued_at| now < queued_at + interval)
         {
             return;
         }
 
-        live.history_ordered = Some(now);
-        live.orders.push_back(directive);
+        live.last_history_directive_at = Some(now);
+        live.queued_directives.push_back(directive);
         out.push(Effect::NotifyStreams);
     }
 
     /// Records a heartbeat without a body: the node is alive, and its last report still applies.
-    pub fn touch(&mut self, now: Now, wall_ms: u64, label: &NodeId) {
+    pub fn note_alive(&mut self, now: Now, wall_ms: u64, label: &NodeId) {
         if let Some(node) = self.nodes.get_mut(label) {
-            node.live.heard = Some(now);
-            node.live.heard_ms = wall_ms;
+            node.volatile.last_seen_at = Some(now);
+            node.volatile.last_seen_wall_ms = wall_ms;
         }
     }
 
     /// Persists a changed record, and applies it.
-    pub(crate) fn put(&mut self, record: NodeRecord, out: &mut Output) {
-        out.persist(Write::Nodes(vec![record.clone()]));
+    pub(crate) fn put(&mut self, record: NodeRecord, out: &mut TurnOutput) {
+        out.persist(StoreWrite::Nodes(vec![record.clone()]));
         self.apply_record(record, None);
     }
 
     /// Records a heartbeat that the caller has validated.
-    pub(crate) fn report(
+    pub(crate) fn record_heartbeat(
         &mut self,
         at: Moment,
         heartbeat: Heartbeat,
         is_caught_up: bool,
         mut disk_context: DiskContext,
     ) {
-        let Some(Node { live, .. }) = self.nodes.get_mut(&heartbeat.node_id) else {
+        let Some(Node { volatile: live, .. }) = self.nodes.get_mut(&heartbeat.node_id) else {
             return;
         };
-        live.heard = Some(at.now);
-        live.heard_ms = at.wall_ms;
-        live.head = heartbeat.height;
+        live.last_seen_at = Some(at.now);
+        live.last_seen_wall_ms = at.wall_ms;
+        live.last_reported_head = heartbeat.height;
         live.caught_up_since = is_caught_up.then(|| live.caught_up_since.unwrap_or(at.now));
 
         // If this is the first heartbeat of a process, any recorded hang was that of an earlier
@@ -344,7 +365,7 @@ impl Nodes {
             .unfit
             .as_ref()
             .is_some_and(|reason| reason.code == HUNG);
-        let ongoing_hang_since = live.hung_since.filter(|_| live.beat.is_some());
+        let ongoing_hang_since = live.hung_since.filter(|_| live.last_heartbeat.is_some());
         live.hung_since = is_hung.then_some(ongoing_hang_since.unwrap_or(at.now));
 
         // Keep the previous disk figures if the heartbeat has none. A node of release 0.5 reports
@@ -358,64 +379,64 @@ impl Nodes {
 
         // The disk forecast skips the time between two heartbeats if the node was fetching data in
         // bulk at either of them.
-        let previous_heartbeat = live.beat.as_ref().map(|(_, previous)| previous);
+        let previous_heartbeat = live.last_heartbeat.as_ref().map(|(_, previous)| previous);
         let was_fetching = live.is_fetching;
         live.is_fetching = disk::is_fetching(previous_heartbeat, &heartbeat);
         if let Some(resources) = heartbeat.resources {
             disk_context.is_fetching |= was_fetching || live.is_fetching;
-            live.disk
+            live.disk_trend
                 .add(at.now, heartbeat.incarnation, resources, disk_context);
         }
 
-        live.beat = Some((at.now, heartbeat));
+        live.last_heartbeat = Some((at.now, heartbeat));
     }
 
     /// Drops the reports of an instance that exited: they say nothing about its next process.
-    pub(crate) fn exited(&mut self, instance: &NodeId) {
+    pub(crate) fn note_exit(&mut self, instance: &NodeId) {
         let Some(key) = self
             .node_run_by(instance)
             .map(|node| node.record.public_key)
         else {
             return;
         };
-        let Some(Node { live, .. }) = self.by_key_mut(&key) else {
+        let Some(Node { volatile: live, .. }) = self.by_key_mut(&key) else {
             return;
         };
 
-        live.called_before |= live.heard.is_some();
-        live.heard = None;
-        live.stream = 0;
-        live.beat = None;
+        live.earlier_process_has_called |= live.last_seen_at.is_some();
+        live.last_seen_at = None;
+        live.stream_number = 0;
+        live.last_heartbeat = None;
         live.caught_up_since = None;
     }
 
     /// Counts a signed refusal of a second process with this key. Returns whether the rate limit
     /// allows the refusal to be signed.
-    pub(crate) fn count_refusal(&mut self, now: Now, key: &PublicKey) -> bool {
+    pub(crate) fn allow_signed_refusal(&mut self, now: Now, key: &PublicKey) -> bool {
         self.by_key_mut(key)
-            .is_some_and(|node| node.live.refusals.take(now))
+            .is_some_and(|node| node.volatile.refusal_rate_limit.try_take(now))
     }
 
     /// Sets the number of a node's open control stream. The number 0 means that none is open.
     pub(crate) fn set_stream(&mut self, label: &NodeId, number: u64) {
         if let Some(node) = self.nodes.get_mut(label) {
-            node.live.stream = number;
+            node.volatile.stream_number = number;
         }
     }
 
     /// Removes and returns the directives queued for a node.
-    pub(crate) fn take_orders(&mut self, label: &NodeId) -> VecDeque<Directive> {
+    pub(crate) fn take_queued_directives(&mut self, label: &NodeId) -> VecDeque<Directive> {
         let node = self.nodes.get_mut(label);
-        node.map(|node| std::mem::take(&mut node.live.orders))
+        node.map(|node| std::mem::take(&mut node.volatile.queued_directives))
             .unwrap_or_default()
     }
 
     /// Asks every connected node for a heartbeat, unless such a request is queued already.
-    pub(crate) fn probe(&mut self, out: &mut Output) {
-        for Node { live, .. } in self.nodes.values_mut() {
-            let is_connected = live.stream != 0;
-            if is_connected && !live.orders.contains(&Directive::Probe) {
-                live.orders.push_back(Directive::Probe);
+    pub(crate) fn probe(&mut self, out: &mut TurnOutput) {
+        for Node { volatile: live, .. } in self.nodes.values_mut() {
+            let is_connected = live.stream_number != 0;
+            if is_connected && !live.queued_directives.contains(&Directive::Probe) {
+                live.queued_directives.push_back(Directive::Probe);
             }
         }
         out.push(Effect::NotifyStreams);
@@ -429,20 +450,20 @@ impl Nodes {
 
 /// What the registry knows about a node in memory only, and loses when it restarts.
 #[derive(Clone, Debug)]
-pub struct Live {
+pub struct VolatileNodeState {
     /// When the node's current process last registered or sent a heartbeat.
-    pub heard: Option<Now>,
+    pub last_seen_at: Option<Now>,
     /// Whether a process of the node that has since exited called this registry process.
-    pub called_before: bool,
+    pub earlier_process_has_called: bool,
     /// When the node last registered or sent a heartbeat, in milliseconds since 1970; 0 if it has
     /// not called this registry process.
-    pub heard_ms: u64,
+    pub last_seen_wall_ms: u64,
     /// The highest request counter of the node's current incarnation.
-    pub counter: u64,
+    pub highest_request_counter: u64,
     /// The last heartbeat of the node's current process, and when it was received.
-    pub beat: Option<(Now, Heartbeat)>,
+    pub last_heartbeat: Option<(Now, Heartbeat)>,
     /// The height in the last heartbeat. It is kept when the node's process exits.
-    pub head: Height,
+    pub last_reported_head: Height,
     /// The last reported free space on the node's disk. It is kept when the node's process exits.
     pub free_bytes: Option<u64>,
     /// Identifies the file system to which `free_bytes` refers.
@@ -450,45 +471,45 @@ pub struct Live {
     /// Since when the node's heartbeats say that it is hung.
     pub hung_since: Option<Now>,
     /// The rate limit on the node's requests.
-    pub bucket: Bucket,
+    pub request_rate_limit: TokenBucket,
     /// The rate limit on signed refusals of other processes that use the node's key.
-    pub refusals: Bucket,
+    pub refusal_rate_limit: TokenBucket,
     /// The number of the node's newest control stream; 0 when none is open.
-    pub stream: u64,
+    pub stream_number: u64,
     /// Since when the node's heartbeats show that it has caught up.
     pub caught_up_since: Option<Now>,
     /// The forecast of when the node's disk will be full.
-    pub disk: DiskTrend,
+    pub disk_trend: DiskTrend,
     /// Whether the node was fetching data in bulk at its last heartbeat.
     pub is_fetching: bool,
     /// When a directive about the blocks that the node keeps was last queued.
-    pub history_ordered: Option<Now>,
+    pub last_history_directive_at: Option<Now>,
     /// The directives that are to be sent once; see [`MAX_DIRECTIVES`]. Peer lists and epoch
     /// records need no queue, because each control stream derives them from the state.
-    pub orders: VecDeque<Directive>,
+    pub queued_directives: VecDeque<Directive>,
 }
 
-impl Live {
+impl VolatileNodeState {
     /// Returns the state of a node that was read from the store, or has just registered.
     fn new(record: &NodeRecord, registered_at: Option<Now>) -> Self {
         Self {
-            heard: registered_at,
-            called_before: false,
-            heard_ms: registered_at.map_or(0, |_| record.registered_ms),
+            last_seen_at: registered_at,
+            earlier_process_has_called: false,
+            last_seen_wall_ms: registered_at.map_or(0, |_| record.registered_ms),
             hung_since: None,
             free_bytes: None,
             disk_id: None,
-            counter: record.counter,
-            beat: None,
-            head: Height(0),
-            bucket: Bucket::of_key(),
-            refusals: Bucket::of_key(),
-            stream: 0,
+            highest_request_counter: record.counter,
+            last_heartbeat: None,
+            last_reported_head: Height(0),
+            request_rate_limit: TokenBucket::for_known_key(),
+            refusal_rate_limit: TokenBucket::for_known_key(),
+            stream_number: 0,
             caught_up_since: None,
-            disk: DiskTrend::restored(record.growth),
+            disk_trend: DiskTrend::restored(record.growth),
             is_fetching: false,
-            history_ordered: None,
-            orders: VecDeque::new(),
+            last_history_directive_at: None,
+            queued_directives: VecDeque::new(),
         }
     }
 }
@@ -499,7 +520,7 @@ pub struct Node {
     /// The part that is in the store.
     pub record: NodeRecord,
     /// The part that is in memory only.
-    pub live: Live,
+    pub volatile: VolatileNodeState,
 }
 
 fn is_recovery_directive(directive: &Directive) -> bool {

@@ -1,4 +1,4 @@
-//! The planner: pure functions from the [`Desired`] and the [`Observed`] state to actions and
+//! The planner: pure functions from the [`DesiredCluster`] and the [`ObservedCluster`] state to actions and
 //! reasons for waiting. `crate::planning` calls them together with the rules of the features.
 //!
 //! An *instance* is the process, container or pod in which the runtime runs a node. A *candidate*
@@ -55,20 +55,20 @@ use std::cmp::Reverse;
 use axolotl_common::{Member, NodeId, sim_assert};
 
 use self::{
-    desired::{Desired, DesiredState},
+    desired::{DesiredCluster, DesiredState},
     observed::{
-        Candidate, CandidateStage, GenesisFormation, NEWS_GRACE, Observed, ObservedInstance,
-        SURPLUS_GRACE, Seat, ValidatorCondition,
+        Candidate, CandidateStage, GenesisFormation, ObservedCluster, ObservedInstance,
+        REPORT_RECHECK_INTERVAL, SURPLUS_GRACE, Seat, ValidatorCondition,
     },
     permits::{Inhibitor, Operation, Permits},
-    placement::Occupancy,
+    placement::ZoneOccupancy,
 };
 use crate::{
     Now, mutant,
     types::{
         instance::InstanceOrigin,
-        plan::{Action, Need, Plan, QuorumLack, SeatChange, Waiting},
-        reason::{Reason, Removal},
+        plan::{Plan, PlanAction, PlanWaitReason, QuorumShortfall, SeatChange, SpawnReason},
+        reason::{NodeStateReason, RemovalReason},
     },
 };
 
@@ -77,11 +77,11 @@ const INHIBITOR_RECHECK_INTERVAL: Now = Now::from_secs(1);
 
 /// Everything that the planner's rules read while they make one plan.
 #[derive(Clone, Copy)]
-pub(crate) struct View<'a> {
-    pub(crate) desired: &'a Desired,
-    pub(crate) observed: &'a Observed,
+pub(crate) struct PlanContext<'a> {
+    pub(crate) desired: &'a DesiredCluster,
+    pub(crate) observed: &'a ObservedCluster,
     pub(crate) permits: &'a Permits,
-    pub(crate) restart: Option<PlannedRestart<'a>>,
+    pub(crate) planned_restart: Option<PlannedRestart<'a>>,
     pub(crate) now: Now,
 }
 
@@ -94,98 +94,103 @@ pub(crate) struct PlannedRestart<'a> {
     pub(crate) has_failed: bool,
 }
 
-impl View<'_> {
+impl PlanContext<'_> {
     /// Returns whether a planned restart is under way. Changing the validators at the same time
     /// could cost the quorum.
-    pub(crate) fn is_restarting(self) -> bool {
-        self.restart.is_some() && !mutant!(UpgradeBesideChange)
+    pub(crate) fn has_planned_restart(self) -> bool {
+        self.planned_restart.is_some() && !mutant!(UpgradeBesideChange)
     }
 
     /// Returns whether an operation is permitted. If an inhibitor that ends by itself refuses the
     /// operation, schedules another plan for the time at which it may have ended.
-    pub(crate) fn may(self, operation: Operation, plan: &mut Plan) -> bool {
+    pub(crate) fn check_permit(self, operation: Operation, plan: &mut Plan) -> bool {
         let Some(inhibitor) = self.permits.refusal(operation) else {
             return true;
         };
 
-        if let Some(expires_at) = inhibitor.until() {
-            plan.look_at(expires_at);
-        } else if inhibitor.is_passing() {
-            plan.look_at(self.now + INHIBITOR_RECHECK_INTERVAL);
+        if let Some(expires_at) = inhibitor.expires_at() {
+            plan.replan_by(expires_at);
+        } else if inhibitor.is_transient() {
+            plan.replan_by(self.now + INHIBITOR_RECHECK_INTERVAL);
         }
 
         let is_spawn_pause = matches!(inhibitor, Inhibitor::SpawnPause { .. });
-        if is_spawn_pause && !plan.waiting.contains(&Waiting::SpawnPause) {
-            plan.waiting.push(Waiting::SpawnPause);
+        if is_spawn_pause && !plan.waiting.contains(&PlanWaitReason::SpawnPause) {
+            plan.waiting.push(PlanWaitReason::SpawnPause);
         }
         false
     }
 }
 
 /// Starts the nodes that the genesis still needs.
-pub(crate) fn form(view: View<'_>, formation: &GenesisFormation, plan: &mut Plan) {
+pub(crate) fn form_genesis(view: PlanContext<'_>, formation: &GenesisFormation, plan: &mut Plan) {
     if !view.observed.runs_nodes {
         return;
     }
-    if view.now < formation.not_before {
-        plan.look_at(formation.not_before);
+    if view.now < formation.start_not_before {
+        plan.replan_by(formation.start_not_before);
         return;
     }
 
-    start_down(view, plan);
+    start_missing_instances(view, plan);
 
-    let nodes_to_spawn = formation.missing.saturating_sub(formation.on_their_way);
+    let nodes_to_spawn = formation
+        .missing_nodes
+        .saturating_sub(formation.unregistered_instances);
     for _ in 0..nodes_to_spawn {
-        plan.actions.push(Action::Spawn { why: Need::Genesis });
+        plan.actions.push(PlanAction::Spawn {
+            why: SpawnReason::Genesis,
+        });
     }
 }
 
 /// Restarts nodes that are down or hung, stops those that have left, and changes the validators.
-pub(crate) fn heal(view: View<'_>, plan: &mut Plan) {
+pub(crate) fn heal(view: PlanContext<'_>, plan: &mut Plan) {
     sim_assert!(
-        !view.desired.shutdown && view.permits.fence().is_none(),
+        !view.desired.is_shut_down && view.permits.fence().is_none(),
         "the registry is neither shut down nor fenced"
     );
 
     for inhibitor in view.permits.inhibitors() {
         if let Inhibitor::Contact { have, needed } = *inhibitor {
-            plan.waiting.push(Waiting::Contact { have, needed });
+            plan.waiting.push(PlanWaitReason::Contact { have, needed });
         }
     }
 
-    start_down(view, plan);
+    start_missing_instances(view, plan);
     stop_hung_instances(view, plan);
 
-    for node in &view.observed.dismissed {
-        plan.actions.push(Action::Dismiss(node.clone()));
+    for node in &view.observed.dismissed_nodes {
+        plan.actions.push(PlanAction::Dismiss(node.clone()));
     }
-    for node in &view.observed.serving {
-        plan.waiting.push(Waiting::History { node: node.clone() });
-        plan.look_at(view.now + NEWS_GRACE);
+    for node in &view.observed.nodes_serving_history {
+        plan.waiting
+            .push(PlanWaitReason::History { node: node.clone() });
+        plan.replan_by(view.now + REPORT_RECHECK_INTERVAL);
     }
 
     reconcile_validators(view, plan);
 }
 
 /// Stops every running instance: the newest first, and the leader last (rule 1).
-pub(crate) fn shut_down(observed: &Observed, plan: &mut Plan) {
+pub(crate) fn shut_down(observed: &ObservedCluster, plan: &mut Plan) {
     let mut running_instances: Vec<&ObservedInstance> = observed
-        .places
+        .instances
         .iter()
-        .filter(|instance| instance.running)
+        .filter(|instance| instance.is_running)
         .collect();
-    running_instances.sort_by_key(|instance| (instance.leads, Reverse(instance.number)));
+    running_instances.sort_by_key(|instance| (instance.is_leader, Reverse(instance.number)));
 
     for instance in running_instances {
-        plan.actions.push(Action::Stop(instance.label.clone()));
+        plan.actions.push(PlanAction::Stop(instance.label.clone()));
     }
 }
 
 /// Starts the instances that should run and do not, each as soon as its back-off is over.
-pub(crate) fn start_down(view: View<'_>, plan: &mut Plan) {
+pub(crate) fn start_missing_instances(view: PlanContext<'_>, plan: &mut Plan) {
     let mut instances_to_start: Vec<&ObservedInstance> = view
         .observed
-        .places
+        .instances
         .iter()
         .filter(|instance| should_start(view, instance))
         .collect();
@@ -193,19 +198,19 @@ pub(crate) fn start_down(view: View<'_>, plan: &mut Plan) {
 
     for instance in instances_to_start {
         let label = instance.label.clone();
-        match instance.not_before {
+        match instance.backoff_until {
             Some(backoff_until) if view.now < backoff_until => {
-                plan.look_at(backoff_until);
-                plan.waiting.push(Waiting::BackOff { node: label });
+                plan.replan_by(backoff_until);
+                plan.waiting.push(PlanWaitReason::BackOff { node: label });
             }
-            _ => plan.actions.push(Action::Start(label)),
+            _ => plan.actions.push(PlanAction::Start(label)),
         }
     }
 }
 
 /// Returns whether an instance is to be started once its back-off is over.
-fn should_start(view: View<'_>, instance: &ObservedInstance) -> bool {
-    if !is_down(view.desired, instance) || instance.useless.is_some() {
+fn should_start(view: PlanContext<'_>, instance: &ObservedInstance) -> bool {
+    if !is_down(view.desired, instance) || instance.removal_reason.is_some() {
         return false;
     }
 
@@ -215,9 +220,9 @@ fn should_start(view: View<'_>, instance: &ObservedInstance) -> bool {
         Operation::Create
     };
     // Before the genesis no node has a seat, so the lack of one is no reason to give a node up.
-    let is_abandoned = view.observed.forming.is_none() && is_given_up(instance);
+    let is_abandoned = view.observed.genesis_formation.is_none() && is_given_up(instance);
     let has_failed_planned_restart = view
-        .restart
+        .planned_restart
         .is_some_and(|restart| restart.has_failed && *restart.instance == instance.label);
 
     view.permits.allows(operation) && !is_abandoned && !has_failed_planned_restart
@@ -225,11 +230,11 @@ fn should_start(view: View<'_>, instance: &ObservedInstance) -> bool {
 
 /// Stops the instances that have been hung for too long, so that a later plan starts them again.
 /// Skips those that are to be removed anyway.
-fn stop_hung_instances(view: View<'_>, plan: &mut Plan) {
-    for instance in &view.observed.places {
-        let should_keep_running = instance.running
-            && instance.useless.is_none()
-            && view.desired.of(&instance.label) == DesiredState::Run;
+fn stop_hung_instances(view: PlanContext<'_>, plan: &mut Plan) {
+    for instance in &view.observed.instances {
+        let should_keep_running = instance.is_running
+            && instance.removal_reason.is_none()
+            && view.desired.state_of(&instance.label) == DesiredState::Run;
         if !should_keep_running {
             continue;
         }
@@ -239,37 +244,45 @@ fn stop_hung_instances(view: View<'_>, plan: &mut Plan) {
 
         let stop_at = hung_since + 2 * view.observed.rules.timings.unhealthy_after;
         if view.now < stop_at {
-            plan.look_at(stop_at);
+            plan.replan_by(stop_at);
         } else {
-            plan.actions.push(Action::Stop(instance.label.clone()));
+            plan.actions.push(PlanAction::Stop(instance.label.clone()));
         }
     }
 }
 
 /// Returns whether an instance should run and does not.
-fn is_down(desired: &Desired, instance: &ObservedInstance) -> bool {
-    desired.of(&instance.label) == DesiredState::Run && !instance.absent && !instance.running
+fn is_down(desired: &DesiredCluster, instance: &ObservedInstance) -> bool {
+    desired.state_of(&instance.label) == DesiredState::Run
+        && !instance.is_absent
+        && !instance.is_running
 }
 
 /// Returns whether an instance that another tool created is in a crash loop and has no seat. The
 /// registry must not remove such an instance as it would one of its own, so it leaves it down.
 fn is_given_up(instance: &ObservedInstance) -> bool {
-    instance.origin == InstanceOrigin::Given && instance.loops && !instance.member
+    instance.origin == InstanceOrigin::External
+        && instance.is_crash_looping
+        && !instance.has_or_gets_seat
 }
 
 /// Returns the seats that are to be given to other nodes, the most urgent first: failed validators
 /// before leaving ones, those that are gone before those that still vote, then by time of failure.
-pub(crate) fn victims(observed: &Observed) -> Vec<&Seat> {
+pub(crate) fn outgoing_seats(observed: &ObservedCluster) -> Vec<&Seat> {
     let mut outgoing: Vec<&Seat> = observed
         .seats
         .iter()
-        .filter(|seat| is_victim(seat))
+        .filter(|seat| is_outgoing(seat))
         .collect();
 
     outgoing.sort_by_key(|seat| {
-        let is_leaving = !failed(seat);
+        let is_leaving = !has_failed(seat);
         let (votes_despite_failure, failed_since) = match seat.condition {
-            ValidatorCondition::Failed { votes, since, .. } => (votes, since),
+            ValidatorCondition::Failed {
+                is_voting: votes,
+                since,
+                ..
+            } => (votes, since),
             _ => (false, Now::ZERO),
         };
         (is_leaving, votes_despite_failure, failed_since, seat.number)
@@ -278,7 +291,7 @@ pub(crate) fn victims(observed: &Observed) -> Vec<&Seat> {
 }
 
 /// Returns whether a seat is to be given to another node.
-pub(crate) fn is_victim(seat: &Seat) -> bool {
+pub(crate) fn is_outgoing(seat: &Seat) -> bool {
     matches!(
         seat.condition,
         ValidatorCondition::Failed { .. } | ValidatorCondition::Leaving { .. }
@@ -286,15 +299,15 @@ pub(crate) fn is_victim(seat: &Seat) -> bool {
 }
 
 /// Returns whether the validator in a seat has failed.
-pub(crate) fn failed(seat: &Seat) -> bool {
+pub(crate) fn has_failed(seat: &Seat) -> bool {
     matches!(seat.condition, ValidatorCondition::Failed { .. })
 }
 
 /// Returns how many validators keep their seat while their instance is being started again.
-fn count_restarting_validators(desired: &Desired, observed: &Observed) -> usize {
+fn count_restarting_validators(desired: &DesiredCluster, observed: &ObservedCluster) -> usize {
     let has_instance_down = |seat: &Seat| {
         observed
-            .places
+            .instances
             .iter()
             .find(|instance| seat.instance.as_ref() == Some(&instance.label))
             .is_some_and(|instance| is_down(desired, instance))
@@ -302,150 +315,154 @@ fn count_restarting_validators(desired: &Desired, observed: &Observed) -> usize 
     observed
         .seats
         .iter()
-        .filter(|seat| !is_victim(seat) && has_instance_down(seat))
+        .filter(|seat| !is_outgoing(seat) && has_instance_down(seat))
         .count()
 }
 
 /// Prepares the replacements that the validator set needs, and plans at most one change of the set.
-fn reconcile_validators(view: View<'_>, plan: &mut Plan) {
-    let View {
+fn reconcile_validators(view: PlanContext<'_>, plan: &mut Plan) {
+    let PlanContext {
         desired,
         observed,
         now,
         ..
     } = view;
-    let outgoing = victims(observed);
-    let has_failed_validator = outgoing.iter().any(|seat| failed(seat));
+    let outgoing = outgoing_seats(observed);
+    let has_failed_validator = outgoing.iter().any(|seat| has_failed(seat));
 
     report_seats(observed, &outgoing, plan);
 
     // A validator may only seem to have failed because the registry is cut off. Ask all validators
     // for a heartbeat, since one answer rules that out.
     if outgoing.iter().any(|seat| !is_confirmed(observed, seat)) {
-        plan.actions.push(Action::Probe);
+        plan.actions.push(PlanAction::Probe);
     }
 
     if are_all_validators_stopped(desired, observed) {
-        plan.waiting.push(Waiting::AllStopped);
+        plan.waiting.push(PlanWaitReason::AllStopped);
         return;
     }
 
     // A recovery inhibits changes of the set, but still needs replacements (rule 9).
-    let may_change_validators = view.may(Operation::ChangeValidators, plan);
-    if !may_change_validators && observed.recovering.is_none() {
+    let may_change_validators = view.check_permit(Operation::ChangeValidators, plan);
+    if !may_change_validators && observed.recovery.is_none() {
         return;
     }
 
-    let mut newcomers_needed = vacancies::newcomers(desired, observed, outgoing.len());
+    let mut newcomers_needed = vacancies::newcomers_needed(desired, observed, outgoing.len());
     if has_failed_validator {
         // The number of validators is never raised while one of them is failed (rule 4).
         newcomers_needed = newcomers_needed.min(outgoing.len());
     }
-    newcomers_needed = newcomers_needed.max(vacancies::of_locked_record(observed));
+    newcomers_needed = newcomers_needed.max(vacancies::unfilled_locked_seats(observed));
 
     // On a chain with owners, the owners provide the replacements (rule 19).
     match &observed.owners {
-        Some(node_owners) => owners::report(observed, node_owners, &outgoing, plan),
+        Some(node_owners) => owners::report_waiting_seats(observed, node_owners, &outgoing, plan),
         None => spawn_missing_candidates(view, &outgoing, newcomers_needed, plan),
     }
 
-    if let Some(recovery) = &observed.recovering {
-        plan.waiting.push(Waiting::Recovery(recovery.clone()));
+    if let Some(recovery) = &observed.recovery {
+        plan.waiting
+            .push(PlanWaitReason::Recovery(recovery.clone()));
         return;
     }
 
-    if let Some(pending) = &observed.pending {
+    if let Some(pending) = &observed.pending_change {
         let epoch = pending.epoch;
-        plan.waiting.push(Waiting::Record { epoch });
+        plan.waiting.push(PlanWaitReason::Record { epoch });
     }
 
     // A signed change gets time to be finalised before another replaces it (rules 5 and 6). During
     // a planned restart, only a failure justifies a change (rule 14).
-    if let Some(pending) = &observed.pending
+    if let Some(pending) = &observed.pending_change
         && now < pending.replaceable_at
     {
-        plan.look_at(pending.replaceable_at);
-    } else if !view.is_restarting() || has_failed_validator {
+        plan.replan_by(pending.replaceable_at);
+    } else if !view.has_planned_restart() || has_failed_validator {
         plan_set_change(view, &outgoing, plan);
     }
 
     // A change may be waiting for validators without a recent report. Plan again soon, because each
     // of them will either report or be declared failed.
-    if observed.voting_lately() < observed.voting() {
-        plan.look_at(now + NEWS_GRACE);
+    if observed.recently_voting_count() < observed.voting_count() {
+        plan.replan_by(now + REPORT_RECHECK_INTERVAL);
     }
 }
 
 /// Reports the validators that are waited for or outgoing, and the nodes that await approval.
-fn report_seats(observed: &Observed, outgoing: &[&Seat], plan: &mut Plan) {
+fn report_seats(observed: &ObservedCluster, outgoing: &[&Seat], plan: &mut Plan) {
     for seat in &observed.seats {
         if let ValidatorCondition::Waiting { why, until } = &seat.condition {
-            plan.waiting.push(Waiting::Validator {
+            plan.waiting.push(PlanWaitReason::Validator {
                 node: seat.member.node_id.clone(),
                 why: why.clone(),
             });
             if let Some(until) = until {
-                plan.look_at(*until);
+                plan.replan_by(*until);
             }
         }
     }
-    plan.waiting.extend(observed.silent.clone());
+    plan.waiting.extend(observed.swap_deferral.clone());
 
-    for node in &observed.unapproved {
-        plan.waiting.push(Waiting::Approval { node: node.clone() });
+    for node in &observed.unapproved_nodes {
+        plan.waiting
+            .push(PlanWaitReason::Approval { node: node.clone() });
     }
 
     for seat in outgoing {
         let node = seat.member.node_id.clone();
         plan.waiting.push(match &seat.condition {
-            ValidatorCondition::Failed { why, .. } => Waiting::Replacement {
+            ValidatorCondition::Failed { why, .. } => PlanWaitReason::Replacement {
                 node,
                 why: why.clone(),
             },
-            _ => Waiting::Departure { node },
+            _ => PlanWaitReason::Departure { node },
         });
     }
 }
 
 /// Returns whether the condition of a seat can be relied on. A failure cannot, as long as the
 /// registry's own isolation may explain it.
-fn is_confirmed(observed: &Observed, seat: &Seat) -> bool {
+fn is_confirmed(observed: &ObservedCluster, seat: &Seat) -> bool {
     match seat.condition {
-        ValidatorCondition::Failed { since, .. } => observed.is_confirmed(since),
+        ValidatorCondition::Failed { since, .. } => observed.is_failure_confirmed(since),
         _ => true,
     }
 }
 
 /// Returns whether every validator is down and none is to be started again, as when an operator
 /// has shut the cluster down node by node.
-fn are_all_validators_stopped(desired: &Desired, observed: &Observed) -> bool {
+fn are_all_validators_stopped(desired: &DesiredCluster, observed: &ObservedCluster) -> bool {
     let are_all_down = observed
         .seats
         .iter()
-        .all(|seat| seat.running == Some(false) && failed(seat));
+        .all(|seat| seat.is_instance_running == Some(false) && has_failed(seat));
     let will_all_stay_down = observed
-        .places
+        .instances
         .iter()
-        .filter(|instance| instance.member)
-        .all(|instance| desired.of(&instance.label) != DesiredState::Run || instance.absent);
+        .filter(|instance| instance.has_or_gets_seat)
+        .all(|instance| {
+            desired.state_of(&instance.label) != DesiredState::Run || instance.is_absent
+        });
 
     !observed.seats.is_empty() && are_all_down && will_all_stay_down
 }
 
 /// Adds nodes if there are fewer candidates than `newcomers_needed` (rule 7).
 fn spawn_missing_candidates(
-    view: View<'_>,
+    view: PlanContext<'_>,
     outgoing: &[&Seat],
     newcomers_needed: usize,
     plan: &mut Plan,
 ) {
-    let View {
+    let PlanContext {
         desired, observed, ..
     } = view;
 
     for candidate in observed.candidates.iter().take(newcomers_needed) {
-        if let CandidateStage::Coming(why) = &candidate.stage {
-            plan.waiting.push(Waiting::Candidate {
+        if let CandidateStage::NotReady(why) = &candidate.stage {
+            plan.waiting.push(PlanWaitReason::Candidate {
                 node: candidate.label.clone(),
                 why: why.clone(),
             });
@@ -463,25 +480,26 @@ fn spawn_missing_candidates(
     let missing = newcomers_needed - existing_candidates;
 
     if !observed.runs_nodes {
-        plan.waiting.push(Waiting::Others { missing });
+        plan.waiting
+            .push(PlanWaitReason::UnmanagedNodesNeeded { missing });
         return;
     }
-    if !view.may(Operation::AddValidator, plan) {
+    if !view.check_permit(Operation::AddValidator, plan) {
         return;
     }
 
     // `MAX_NODES` may allow fewer nodes than are missing.
-    let seats_to_move = cordon::moves(observed);
+    let seats_to_move = cordon::seats_to_move(observed);
     let is_replacement = !outgoing.is_empty() || seats_to_move > 0;
     let room = if mutant!(RoomIgnored) {
         missing
     } else {
-        observed.room(is_replacement)
+        observed.room_for_nodes(is_replacement)
     };
     if room < missing {
-        plan.waiting.push(Waiting::Room {
+        plan.waiting.push(PlanWaitReason::NodeLimit {
             missing,
-            living: observed.living,
+            living: observed.living_node_count,
             most: observed.rules.max_nodes,
         });
     }
@@ -493,46 +511,47 @@ fn spawn_missing_candidates(
         let why = if let Some(seat) = outgoing.get(vacancy) {
             let node = seat.member.node_id.clone();
             if !is_confirmed(observed, seat) {
-                plan.waiting.push(Waiting::Confirmation { node });
+                plan.waiting.push(PlanWaitReason::Confirmation { node });
                 continue;
             }
             match &seat.condition {
-                ValidatorCondition::Failed { why, .. } => Need::Failed {
+                ValidatorCondition::Failed { why, .. } => SpawnReason::Failed {
                     node,
                     why: why.clone(),
                 },
-                _ => Need::Leaving { node },
+                _ => SpawnReason::Leaving { node },
             }
-        } else if vacancy < vacancies::of_locked_record(observed) {
-            Need::LockedRecord
+        } else if vacancy < vacancies::unfilled_locked_seats(observed) {
+            SpawnReason::LockedRecord
         } else if vacancy < outgoing.len() + seats_to_move {
-            Need::Maintenance
+            SpawnReason::Maintenance
         } else {
-            Need::More {
+            SpawnReason::ScaleUp {
                 have: observed.seats.len(),
-                wanted: desired.validators,
+                wanted: desired.validator_count,
             }
         };
-        plan.actions.push(Action::Spawn { why });
+        plan.actions.push(PlanAction::Spawn { why });
     }
 }
 
 /// Plans the most urgent change of the validator set, if the quorum allows it.
-fn plan_set_change(view: View<'_>, outgoing: &[&Seat], plan: &mut Plan) {
+fn plan_set_change(view: PlanContext<'_>, outgoing: &[&Seat], plan: &mut Plan) {
     let observed = view.observed;
     sim_assert!(
-        observed.recovering.is_none(),
+        observed.recovery.is_none(),
         "no recovery is deciding about the validators"
     );
 
     let have = observed.seats.len();
-    let wanted = view.desired.validators;
+    let wanted = view.desired.validator_count;
     if let Some(node_owners) = &observed.owners {
-        owners::change(observed, node_owners, outgoing, plan);
+        owners::plan_change(observed, node_owners, outgoing, plan);
     } else if let Some(seat) = outgoing.first() {
         replace_or_remove_validator(observed, seat, wanted, plan);
         if have < wanted {
-            plan.waiting.push(Waiting::Raise { have, wanted });
+            plan.waiting
+                .push(PlanWaitReason::ScaleUpDeferred { have, wanted });
         }
     } else if have < wanted {
         add_validator(observed, plan);
@@ -541,8 +560,8 @@ fn plan_set_change(view: View<'_>, outgoing: &[&Seat], plan: &mut Plan) {
     }
 
     // The follow-up of a proposal waits until no change of the validators is planned (rule 15).
-    if let Some(follow_up) = &observed.follow_up
-        && !plan.proposes()
+    if let Some(follow_up) = &observed.proposal_follow_up
+        && !plan.proposes_record()
     {
         propose(observed, current_members(observed), follow_up.clone(), plan);
     }
@@ -550,7 +569,12 @@ fn plan_set_change(view: View<'_>, outgoing: &[&Seat], plan: &mut Plan) {
 
 /// Removes an outgoing validator if the set may shrink, and otherwise swaps it for a ready
 /// candidate, if there is one. `wanted` is the desired number of validators.
-fn replace_or_remove_validator(observed: &Observed, leaver: &Seat, wanted: usize, plan: &mut Plan) {
+fn replace_or_remove_validator(
+    observed: &ObservedCluster,
+    leaver: &Seat,
+    wanted: usize,
+    plan: &mut Plan,
+) {
     let node = leaver.member.node_id.clone();
     let have = observed.seats.len();
 
@@ -558,20 +582,20 @@ fn replace_or_remove_validator(observed: &Observed, leaver: &Seat, wanted: usize
     // leave. In that case the set may shrink below the desired size, down to `MIN_NODES`.
     let has_no_replacement = !observed.runs_nodes && observed.candidates.is_empty();
     let may_leave_unreplaced =
-        has_no_replacement && !failed(leaver) && have > observed.rules.min_nodes;
+        has_no_replacement && !has_failed(leaver) && have > observed.rules.min_nodes;
 
     if have > wanted || may_leave_unreplaced {
         let members = members_without(observed, leaver);
         propose(observed, members, SeatChange::Leaves { node }, plan);
     } else if let Some((candidate, newcomer)) = first_ready_candidate(observed) {
-        let members = swapped(observed, leaver, newcomer);
+        let members = members_after_swap(observed, leaver, newcomer);
         let by = candidate.label.clone();
         propose(observed, members, SeatChange::Replaced { node, by }, plan);
     }
 }
 
 /// Gives a new seat to the first ready candidate, if there is one.
-fn add_validator(observed: &Observed, plan: &mut Plan) {
+fn add_validator(observed: &ObservedCluster, plan: &mut Plan) {
     let Some((candidate, newcomer)) = first_ready_candidate(observed) else {
         return;
     };
@@ -583,11 +607,11 @@ fn add_validator(observed: &Observed, plan: &mut Plan) {
 }
 
 /// Removes one validator from a set that has more than `wanted` (rule 8).
-fn remove_surplus_validator(observed: &Observed, wanted: usize, plan: &mut Plan) {
-    let occupancy = Occupancy::of(&observed.seats, observed.quorum, wanted);
+fn remove_surplus_validator(observed: &ObservedCluster, wanted: usize, plan: &mut Plan) {
+    let occupancy = ZoneOccupancy::of(&observed.seats, observed.quorum_rule, wanted);
     let leaver = observed.seats.iter().max_by_key(|seat| {
-        let validators_in_zone = occupancy.staying(seat.zone.as_ref());
-        (!seat.leads, validators_in_zone, seat.number)
+        let validators_in_zone = occupancy.staying_in(seat.zone.as_ref());
+        (!seat.is_leader, validators_in_zone, seat.number)
     });
     let Some(leaver) = leaver else {
         return;
@@ -601,7 +625,7 @@ fn remove_surplus_validator(observed: &Observed, wanted: usize, plan: &mut Plan)
     propose(observed, members_without(observed, leaver), why, plan);
 }
 
-fn current_members(observed: &Observed) -> Vec<Member> {
+fn current_members(observed: &ObservedCluster) -> Vec<Member> {
     observed
         .seats
         .iter()
@@ -609,7 +633,7 @@ fn current_members(observed: &Observed) -> Vec<Member> {
         .collect()
 }
 
-fn members_without(observed: &Observed, leaver: &Seat) -> Vec<Member> {
+fn members_without(observed: &ObservedCluster, leaver: &Seat) -> Vec<Member> {
     observed
         .seats
         .iter()
@@ -619,7 +643,11 @@ fn members_without(observed: &Observed, leaver: &Seat) -> Vec<Member> {
 }
 
 /// Returns the validators with `newcomer` in the seat of `leaver`.
-pub(crate) fn swapped(observed: &Observed, leaver: &Seat, newcomer: &Member) -> Vec<Member> {
+pub(crate) fn members_after_swap(
+    observed: &ObservedCluster,
+    leaver: &Seat,
+    newcomer: &Member,
+) -> Vec<Member> {
     let members = observed.seats.iter().map(|seat| {
         if seat.member.public_key == leaver.member.public_key {
             newcomer.clone()
@@ -631,7 +659,7 @@ pub(crate) fn swapped(observed: &Observed, leaver: &Seat, newcomer: &Member) -> 
 }
 
 /// Returns the best candidate that can take a seat now, and the member that it would become.
-fn first_ready_candidate(observed: &Observed) -> Option<(&Candidate, &Member)> {
+fn first_ready_candidate(observed: &ObservedCluster) -> Option<(&Candidate, &Member)> {
     observed
         .candidates
         .iter()
@@ -642,15 +670,20 @@ fn first_ready_candidate(observed: &Observed) -> Option<(&Candidate, &Member)> {
 pub(crate) fn ready_member(candidate: &Candidate) -> Option<&Member> {
     match candidate.stage {
         CandidateStage::Ready => candidate.member.as_ref(),
-        CandidateStage::Coming(_) => None,
+        CandidateStage::NotReady(_) => None,
     }
 }
 
 /// Proposes `members` as the next validator set, or reports which quorum is lacking. Does nothing
 /// if the pending record already names these members.
-pub(crate) fn propose(observed: &Observed, members: Vec<Member>, why: SeatChange, plan: &mut Plan) {
+pub(crate) fn propose(
+    observed: &ObservedCluster,
+    members: Vec<Member>,
+    why: SeatChange,
+    plan: &mut Plan,
+) {
     let is_already_signed = observed
-        .pending
+        .pending_change
         .as_ref()
         .is_some_and(|pending| pending.members == members);
     if is_already_signed {
@@ -658,13 +691,15 @@ pub(crate) fn propose(observed: &Observed, members: Vec<Member>, why: SeatChange
     }
 
     match find_quorum_lack(observed, &members) {
-        None => plan.actions.push(Action::Propose { members, why }),
-        Some(lack) => plan.waiting.push(Waiting::Quorum { change: why, lack }),
+        None => plan.actions.push(PlanAction::Propose { members, why }),
+        Some(lack) => plan
+            .waiting
+            .push(PlanWaitReason::Quorum { change: why, lack }),
     }
 }
 
 /// Returns why `members` must not replace the current set, if there is a reason (rules 5 and 20).
-fn find_quorum_lack(observed: &Observed, members: &[Member]) -> Option<QuorumLack> {
+fn find_quorum_lack(observed: &ObservedCluster, members: &[Member]) -> Option<QuorumShortfall> {
     if mutant!(QuorumIgnored) {
         return None;
     }
@@ -676,12 +711,12 @@ fn find_quorum_lack(observed: &Observed, members: &[Member]) -> Option<QuorumLac
             .seats
             .iter()
             .find(|seat| seat.member.public_key == member.public_key)
-            .is_none_or(|seat| seat.condition.votes())
+            .is_none_or(|seat| seat.condition.is_voting())
     };
     let living = members.iter().filter(|member| will_vote(member)).count();
-    let next_quorum = observed.quorum.quorum(members.len());
+    let next_quorum = observed.quorum_rule.quorum(members.len());
     if living < next_quorum {
-        return Some(QuorumLack::Next {
+        return Some(QuorumShortfall::NewSet {
             living,
             n: members.len(),
             quorum: next_quorum,
@@ -689,17 +724,17 @@ fn find_quorum_lack(observed: &Observed, members: &[Member]) -> Option<QuorumLac
     }
 
     // The current set must be able to finalise the block that carries the change.
-    let voting = observed.voting_lately();
-    let current_quorum = observed.quorum_now();
+    let voting = observed.recently_voting_count();
+    let current_quorum = observed.current_quorum();
     if voting < current_quorum {
-        return Some(QuorumLack::Present {
+        return Some(QuorumShortfall::RecentlyVoting {
             voting,
             n: observed.seats.len(),
             quorum: current_quorum,
         });
     }
 
-    cordon::lack(observed, members)
+    cordon::quorum_lack(observed, members)
 }
 
 /// Checks that the chain stays live if the operator removes the node `label`. A node without a seat
@@ -708,7 +743,7 @@ fn find_quorum_lack(observed: &Observed, members: &[Member]) -> Option<QuorumLac
 /// # Errors
 /// If the current set has no quorum, or if no replacement can be had and the remaining validators
 /// would be too few.
-pub fn may_leave(observed: &Observed, label: &NodeId) -> Result<(), QuorumLack> {
+pub fn check_departure(observed: &ObservedCluster, label: &NodeId) -> Result<(), QuorumShortfall> {
     let remaining: Vec<Member> = observed
         .seats
         .iter()
@@ -721,10 +756,10 @@ pub fn may_leave(observed: &Observed, label: &NodeId) -> Result<(), QuorumLack> 
         return Ok(());
     }
 
-    let voting = observed.voting();
-    let quorum = observed.quorum_now();
+    let voting = observed.voting_count();
+    let quorum = observed.current_quorum();
     if voting < quorum {
-        return Err(QuorumLack::Voting { voting, n, quorum });
+        return Err(QuorumShortfall::Voting { voting, n, quorum });
     }
 
     let can_be_replaced = observed.runs_nodes || !observed.candidates.is_empty();
@@ -734,7 +769,7 @@ pub fn may_leave(observed: &Observed, label: &NodeId) -> Result<(), QuorumLack> 
 
     // Without a replacement the set shrinks, so the remaining validators must suffice.
     if remaining.len() < observed.rules.min_nodes {
-        return Err(QuorumLack::Floor {
+        return Err(QuorumShortfall::BelowMinNodes {
             left: remaining.len(),
             min: observed.rules.min_nodes,
         });
@@ -746,31 +781,38 @@ pub fn may_leave(observed: &Observed, label: &NodeId) -> Result<(), QuorumLack> 
 }
 
 /// Removes the instances that a registry created, and whose nodes have failed or left.
-pub(crate) fn remove_useless(view: View<'_>, plan: &mut Plan) {
+pub(crate) fn remove_unwanted_instances(view: PlanContext<'_>, plan: &mut Plan) {
     sim_assert!(
         view.permits.allows(Operation::Remove),
         "removals are permitted"
     );
 
-    for instance in &view.observed.places {
+    for instance in &view.observed.instances {
         let is_ours_to_remove =
             instance.origin == InstanceOrigin::Registry || mutant!(GivenRemoved);
-        let serves_history = view.observed.serving.contains(&instance.label);
+        let serves_history = view
+            .observed
+            .nodes_serving_history
+            .contains(&instance.label);
         if !is_ours_to_remove || serves_history {
             continue;
         }
 
         if let Some(why) = decide_removal(view, instance, plan) {
             let label = instance.label.clone();
-            plan.actions.push(Action::Remove { label, why });
+            plan.actions.push(PlanAction::Remove { label, why });
         }
     }
 }
 
 /// Returns why an instance is to be removed now, if it is.
-fn decide_removal(view: View<'_>, instance: &ObservedInstance, plan: &mut Plan) -> Option<Removal> {
+fn decide_removal(
+    view: PlanContext<'_>,
+    instance: &ObservedInstance,
+    plan: &mut Plan,
+) -> Option<RemovalReason> {
     let observed = view.observed;
-    let desired_state = view.desired.of(&instance.label);
+    let desired_state = view.desired.state_of(&instance.label);
 
     // A removal that was already decided is carried out even in a cordoned zone.
     if let DesiredState::Removed(why) = desired_state {
@@ -780,19 +822,21 @@ fn decide_removal(view: View<'_>, instance: &ObservedInstance, plan: &mut Plan) 
     let is_excused = observed
         .cordon
         .as_ref()
-        .is_some_and(|cordon| cordon.instances.contains(&instance.label));
-    if is_excused || !view.may(Operation::RemoveFailed, plan) {
+        .is_some_and(|cordon| cordon.excused_instances.contains(&instance.label));
+    if is_excused || !view.check_permit(Operation::RemoveFailed, plan) {
         return None;
     }
 
-    if instance.useless.is_some() {
-        return instance.useless;
+    if instance.removal_reason.is_some() {
+        return instance.removal_reason;
     }
 
     // A stopped node is removed once it has no seat and no change of the validators is pending.
     match desired_state {
-        DesiredState::Stopped(stop) if !instance.member && observed.pending.is_none() => {
-            Some(Removal::Stopped(stop))
+        DesiredState::Stopped(stop)
+            if !instance.has_or_gets_seat && observed.pending_change.is_none() =>
+        {
+            Some(RemovalReason::Stopped(stop))
         }
         _ => None,
     }
@@ -800,8 +844,8 @@ fn decide_removal(view: View<'_>, instance: &ObservedInstance, plan: &mut Plan) 
 
 /// Removes the candidates that a registry created, and that have not been needed for
 /// [`SURPLUS_GRACE`] (rule 11).
-pub(crate) fn remove_surplus(view: View<'_>, plan: &mut Plan) {
-    if !view.may(Operation::RemoveSurplus, plan) {
+pub(crate) fn remove_surplus_candidates(view: PlanContext<'_>, plan: &mut Plan) {
+    if !view.check_permit(Operation::RemoveSurplus, plan) {
         return;
     }
 
@@ -818,27 +862,27 @@ pub(crate) fn remove_surplus(view: View<'_>, plan: &mut Plan) {
 
         let remove_at = surplus_since + SURPLUS_GRACE;
         if view.now < remove_at {
-            plan.look_at(remove_at);
+            plan.replan_by(remove_at);
         } else {
-            plan.actions.push(Action::Remove {
+            plan.actions.push(PlanAction::Remove {
                 label: label.clone(),
-                why: Removal::Surplus,
+                why: RemovalReason::Surplus,
             });
         }
     }
 }
 
 /// Returns whether a signed record, or one that this plan proposes, gives a candidate a seat.
-fn is_getting_seat(observed: &Observed, plan: &Plan, candidate: &Candidate) -> bool {
+fn is_getting_seat(observed: &ObservedCluster, plan: &Plan, candidate: &Candidate) -> bool {
     let instance_label = candidate.instance.as_ref().map(|(label, _)| label);
     let is_in_signed_record = observed
-        .places
+        .instances
         .iter()
-        .any(|instance| Some(&instance.label) == instance_label && instance.member);
+        .any(|instance| Some(&instance.label) == instance_label && instance.has_or_gets_seat);
 
     let key = candidate.member.as_ref().map(|member| member.public_key);
     let is_in_proposed_set = plan.actions.iter().any(|action| match action {
-        Action::Propose { members, .. } => {
+        PlanAction::Propose { members, .. } => {
             members.iter().any(|member| Some(member.public_key) == key)
         }
         _ => false,
@@ -849,14 +893,14 @@ fn is_getting_seat(observed: &Observed, plan: &Plan, candidate: &Candidate) -> b
 
 /// Returns the candidates that are needed neither for a seat nor as spares, in the order in which
 /// candidates are used.
-pub fn surplus(desired: &Desired, observed: &Observed) -> Vec<NodeId> {
+pub fn surplus_candidates(desired: &DesiredCluster, observed: &ObservedCluster) -> Vec<NodeId> {
     // A restarted registry takes longer to declare a validator failed than to remove a surplus
     // candidate. So keep a candidate for each validator that has not reported yet.
     let has_not_reported = |seat: &&Seat| {
         matches!(
             seat.condition,
             ValidatorCondition::Waiting {
-                why: Reason::NotHeardYet,
+                why: NodeStateReason::NotSeenSinceStart,
                 ..
             }
         )
@@ -864,18 +908,18 @@ pub fn surplus(desired: &Desired, observed: &Observed) -> Vec<NodeId> {
     let unreported_validators = observed.seats.iter().filter(has_not_reported).count();
 
     // A validator that is being restarted may yet have to be replaced too (rule 11).
-    let seats_at_risk = victims(observed).len()
+    let seats_at_risk = outgoing_seats(observed).len()
         + count_restarting_validators(desired, observed)
         + unreported_validators;
-    let newcomers_needed = vacancies::newcomers(desired, observed, seats_at_risk)
-        .max(vacancies::of_locked_record(observed));
+    let newcomers_needed = vacancies::newcomers_needed(desired, observed, seats_at_risk)
+        .max(vacancies::unfilled_locked_seats(observed));
 
     // A candidate that an owner has endorsed is kept for that owner's seats, and is never surplus.
     let is_endorsed = |candidate: &Candidate| {
         observed
             .owners
             .as_ref()
-            .is_some_and(|node_owners| node_owners.of(candidate).is_some())
+            .is_some_and(|node_owners| node_owners.owner_of(candidate).is_some())
     };
     observed
         .candidates

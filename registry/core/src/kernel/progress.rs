@@ -13,7 +13,7 @@ use axolotl_common::{
 
 use crate::{
     Now, mutant,
-    types::{cluster_event::ClusterEvent, effect::Output, logged::LoggedEvent},
+    types::{cluster_event::ClusterEvent, effect::TurnOutput, logged::LoggedEvent},
 };
 
 /// The longest gap between two reviews that counts towards the age of the head. The registry plans
@@ -27,32 +27,32 @@ pub(crate) struct HeadReports {
     pub(crate) epoch: Epoch,
     pub(crate) head: Height,
     /// Whether validators currently report a block. If not, `head` comes from a stored certificate.
-    pub(crate) is_heard: bool,
+    pub(crate) validators_report_block: bool,
     /// Whether a quorum of validators has sent a heartbeat, or has called and exited since.
     pub(crate) has_quorum_started: bool,
     /// How long ago a node at the head last saw votes decide a block.
-    pub(crate) decided: Option<Duration>,
+    pub(crate) last_commit_age: Option<Duration>,
     /// The interval between heartbeats, which bounds the age of a newly reported block.
-    pub(crate) interval: Duration,
+    pub(crate) heartbeat_interval: Duration,
     /// The age of the head from which the chain counts as halted.
-    pub(crate) limit: Duration,
+    pub(crate) halt_threshold: Duration,
 }
 
 /// The highest block that was reported, its age, and whether the chain counts as halted.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ChainProgress {
     epoch: Epoch,
-    height: Height,
-    age: Duration,
-    checked: Now,
+    head: Height,
+    head_age: Duration,
+    last_reviewed_at: Now,
     /// False until a quorum of a new chain has reported or exited. The head does not age before
     /// that, because loading a large genesis can take nodes a long time.
     has_started: bool,
     is_halted: bool,
     /// The first head that was reported to this process, which has observed all later halts itself.
-    first: Option<Height>,
+    first_reported_head: Option<Height>,
     /// Halts below this height are already in the event log.
-    logged: Option<Height>,
+    halts_logged_below: Option<Height>,
 }
 
 impl ChainProgress {
@@ -64,11 +64,11 @@ impl ChainProgress {
     }
 
     /// Restores what is known of the latest halt from the stored `events`, ordered oldest first.
-    pub(crate) fn recall(&mut self, events: &[Event], wall_ms: u64) {
+    pub(crate) fn restore_from_events(&mut self, events: &[Event], wall_ms: u64) {
         for event in events.iter().rev() {
-            match LoggedEvent::of(event) {
+            match LoggedEvent::parse(event) {
                 Some(LoggedEvent::BlocksResumed { height }) => {
-                    self.logged = Some(height);
+                    self.halts_logged_below = Some(height);
                     return;
                 }
                 Some(LoggedEvent::BlocksStopped {
@@ -81,10 +81,10 @@ impl ChainProgress {
                     });
                     let since_logged = Duration::from_millis(wall_ms.saturating_sub(logged_ms));
 
-                    self.age = Duration::from_secs(seconds) + since_logged;
+                    self.head_age = Duration::from_secs(seconds) + since_logged;
                     self.epoch = epoch;
-                    self.height = height;
-                    self.logged = Some(height);
+                    self.head = height;
+                    self.halts_logged_below = Some(height);
                     self.is_halted = true;
                     return;
                 }
@@ -100,91 +100,98 @@ impl ChainProgress {
     /// Returns the halt in progress, if any. Its `advice` is left empty.
     pub(crate) fn halt(&self) -> Option<Halt> {
         (self.is_halted && !mutant!(HaltUnreported)).then_some(Halt {
-            height: self.height,
-            seconds: self.age.as_secs(),
+            height: self.head,
+            seconds: self.head_age.as_secs(),
             advice: None,
         })
     }
 
     /// Logs a halt that a validator saw while no registry was active.
-    pub(crate) fn note_past(&mut self, halt: &Halt, out: &mut Output) {
-        let is_already_logged = self.logged.is_some_and(|bound| halt.height < bound);
+    pub(crate) fn log_past_halt(&mut self, halt: &Halt, out: &mut TurnOutput) {
+        let is_already_logged = self
+            .halts_logged_below
+            .is_some_and(|bound| halt.height < bound);
         let predates_this_process = self
-            .first
+            .first_reported_head
             .is_some_and(|first_head| halt.height <= first_head);
         if is_already_logged || self.is_halted || !predates_this_process {
             return;
         }
 
         // Other validators report the same halt, and it must be logged only once.
-        self.logged = self.first.map(Height::next);
+        self.halts_logged_below = self.first_reported_head.map(Height::next);
         out.event(&ClusterEvent::BlocksStopped {
             epoch: self.epoch,
             height: halt.height,
             seconds: halt.seconds,
         });
         out.event(&ClusterEvent::BlocksResumed {
-            height: self.height,
+            height: self.head,
             seconds: halt.seconds,
         });
     }
 
     /// Updates the head and its age from the current reports, and logs the start or end of a halt.
-    pub(crate) fn review(&mut self, reports: &HeadReports, out: &mut Output) {
-        let since_last_review = out.at.now.saturating_sub(self.checked);
-        self.checked = out.at.now;
+    pub(crate) fn review(&mut self, reports: &HeadReports, out: &mut TurnOutput) {
+        let since_last_review = out.at.now.saturating_sub(self.last_reviewed_at);
+        self.last_reviewed_at = out.at.now;
         if self.has_started && since_last_review <= MAX_REVIEW_GAP {
-            self.age += since_last_review;
+            self.head_age += since_last_review;
         }
         self.has_started |= reports.has_quorum_started;
 
         // Start at the height of the genesis block, so that reporting it does not count as
         // progress.
-        self.height = self.height.max(reports.origin.height());
+        self.head = self.head.max(reports.origin.height());
 
-        if reports.is_heard {
-            self.first.get_or_insert(reports.head);
+        if reports.validators_report_block {
+            self.first_reported_head.get_or_insert(reports.head);
 
             // After a forced recovery or a restore, the new epoch continues from a lower block.
             if self.epoch != reports.epoch {
                 self.epoch = reports.epoch;
-                self.height = self.height.min(reports.head);
+                self.head = self.head.min(reports.head);
             }
         }
 
-        if reports.head > self.height {
+        if reports.head > self.head {
             self.advance_head(reports, out);
         }
 
-        if !self.is_halted && self.age >= reports.limit {
+        if !self.is_halted && self.head_age >= reports.halt_threshold {
             self.is_halted = true;
             out.event(&ClusterEvent::BlocksStopped {
                 epoch: self.epoch,
-                height: self.height,
-                seconds: self.age.as_secs(),
+                height: self.head,
+                seconds: self.head_age.as_secs(),
             });
         }
     }
 
     /// Moves to a higher reported head, which may end a halt.
-    fn advance_head(&mut self, reports: &HeadReports, out: &mut Output) {
-        self.height = reports.head;
+    fn advance_head(&mut self, reports: &HeadReports, out: &mut TurnOutput) {
+        self.head = reports.head;
         self.has_started = true;
 
         // Only a recent block ends the halt. A node that comes back may report a block that was
         // decided before the halt started.
-        let is_recently_decided = reports.decided.is_some_and(|age| age < reports.limit);
+        let is_recently_decided = reports
+            .last_commit_age
+            .is_some_and(|age| age < reports.halt_threshold);
         if self.is_halted && is_recently_decided {
             self.is_halted = false;
-            self.logged = Some(reports.head);
+            self.halts_logged_below = Some(reports.head);
             out.event(&ClusterEvent::BlocksResumed {
                 height: reports.head,
-                seconds: self.age.as_secs(),
+                seconds: self.head_age.as_secs(),
             });
         }
 
         if !self.is_halted {
-            self.age = reports.decided.unwrap_or_default().min(reports.interval);
+            self.head_age = reports
+                .last_commit_age
+                .unwrap_or_default()
+                .min(reports.heartbeat_interval);
         }
     }
 }

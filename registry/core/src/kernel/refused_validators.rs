@@ -14,7 +14,7 @@ use axolotl_common::{Epoch, NodeId, PublicKey};
 use crate::{
     Now,
     kernel::membership::Membership,
-    types::{call::Signed, rate::Bucket},
+    types::{call::VerifiedCaller, rate::TokenBucket},
 };
 
 /// How long a node counts as running after a refused call. It calls again after 30 s at most.
@@ -23,8 +23,8 @@ const STALE_CALL_TTL: Duration = Duration::from_secs(45);
 /// A refused call of a former validator that believes an epoch in which it had a seat to be still
 /// in force. A former validator that has seen its seat end signs nothing, and needs no attention.
 #[derive(Clone, Debug)]
-struct Sighting {
-    at: Now,
+struct StaleValidatorCall {
+    received_at: Now,
     /// The validator's label in that epoch.
     label: NodeId,
 }
@@ -33,35 +33,41 @@ struct Sighting {
 #[derive(Clone, Debug)]
 struct RefusedKey {
     /// The highest request counter among the refused calls.
-    counter: u64,
+    highest_counter: u64,
     /// The key's last call, if the registry refused it and it came from a former validator that is
     /// still in an epoch in which it had a seat.
-    sighting: Option<Sighting>,
+    last_stale_call: Option<StaleValidatorCall>,
     /// The rate limit on the key's requests for the frontier.
-    requests: Bucket,
+    frontier_rate_limit: TokenBucket,
 }
 
 /// The present and former validators whose calls were refused.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RefusedValidators {
-    /// Bounded by the keys that have had a seat: the callers of [`Self::note`] pass no others.
+    /// Bounded by the keys that have had a seat: the callers of [`Self::note_refused`] pass no others.
     keys: BTreeMap<PublicKey, RefusedKey>,
 }
 
 impl RefusedValidators {
     /// Notes a refused call of a key that has had a seat. `epoch` is the one that the node reports.
-    pub(crate) fn note(&mut self, membership: &Membership, now: Now, signed: Signed, epoch: Epoch) {
+    pub(crate) fn note_refused(
+        &mut self,
+        membership: &Membership,
+        now: Now,
+        signed: VerifiedCaller,
+        epoch: Epoch,
+    ) {
         let refused = self.keys.entry(signed.key).or_insert_with(|| RefusedKey {
-            counter: 0,
-            sighting: None,
-            requests: Bucket::of_key(),
+            highest_counter: 0,
+            last_stale_call: None,
+            frontier_rate_limit: TokenBucket::for_known_key(),
         });
 
         // Ignore replayed requests, which could make a machine that is off appear to be running.
-        if signed.counter <= refused.counter {
+        if signed.counter <= refused.highest_counter {
             return;
         }
-        refused.counter = signed.counter;
+        refused.highest_counter = signed.counter;
 
         let former_label = if membership.has_or_gets_seat(&signed.key) {
             None
@@ -70,8 +76,8 @@ impl RefusedValidators {
                 .chain()
                 .and_then(|chain| chain.label_in(epoch, &signed.key))
         };
-        refused.sighting = former_label.map(|label| Sighting {
-            at: now,
+        refused.last_stale_call = former_label.map(|label| StaleValidatorCall {
+            received_at: now,
             label: label.clone(),
         });
     }
@@ -79,24 +85,24 @@ impl RefusedValidators {
     /// Notes an accepted call. The node now appears in the status, and needs no separate report.
     pub(crate) fn note_accepted(&mut self, key: &PublicKey) {
         if let Some(refused) = self.keys.get_mut(key) {
-            refused.sighting = None;
+            refused.last_stale_call = None;
         }
     }
 
     /// Counts a request for the frontier, and returns whether the rate limit allows it. Each key
     /// has its own limit, so that a stolen key cannot use up the requests of other validators.
-    pub(crate) fn count_request(&mut self, now: Now, key: &PublicKey) -> bool {
+    pub(crate) fn allow_frontier_request(&mut self, now: Now, key: &PublicKey) -> bool {
         let refused = self.keys.get_mut(key);
-        refused.is_some_and(|refused| refused.requests.take(now))
+        refused.is_some_and(|refused| refused.frontier_rate_limit.try_take(now))
     }
 
     /// Returns the former validators that are running, and believe that they still have a seat.
-    pub(crate) fn returned(&self, now: Now) -> Vec<NodeId> {
+    pub(crate) fn running_former_validators(&self, now: Now) -> Vec<NodeId> {
         let labels: BTreeSet<NodeId> = self
             .keys
             .values()
-            .filter_map(|refused| refused.sighting.as_ref())
-            .filter(|call| now < call.at + STALE_CALL_TTL)
+            .filter_map(|refused| refused.last_stale_call.as_ref())
+            .filter(|call| now < call.received_at + STALE_CALL_TTL)
             .map(|call| call.label.clone())
             .collect();
         labels.into_iter().collect()

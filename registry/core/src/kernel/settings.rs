@@ -5,13 +5,13 @@ use axolotl_common::{
     genesis::GenesisTemplate, registry_api::RefusalProof,
 };
 
-use crate::types::rules::Rules;
+use crate::types::rules::ClusterRules;
 
 /// Settings that do not change while the process runs.
 #[derive(Debug)]
 pub struct CoreSettings {
     /// The limits, timings and policies by which the core decides.
-    pub rules: Rules,
+    pub rules: ClusterRules,
     /// The template from which this registry forms a genesis.
     pub genesis: GenesisTemplate,
     /// Signs with the authority key.
@@ -31,7 +31,7 @@ impl CoreSettings {
 
     /// Returns whether a chain that this registry forms uses the short form of signed messages,
     /// provided that its validators support it. With an external signer that is the default.
-    pub(crate) fn founds_short(&self) -> bool {
+    pub(crate) fn genesis_prefers_short_signatures(&self) -> bool {
         let has_external_signer = matches!(self.authority, AuthoritySigner::Outside(_));
         self.genesis
             .short_signatures()

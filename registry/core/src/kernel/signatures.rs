@@ -32,9 +32,10 @@ pub(crate) fn directive_form(
     let store_expects_short_form = match state.membership.chain() {
         Some(chain) => {
             let pending = chain.pending.as_ref();
-            chain.signs_short() || pending.is_some_and(|signed| signed.record.enables_short_form())
+            chain.uses_short_signatures()
+                || pending.is_some_and(|signed| signed.record.enables_short_form())
         }
-        None => settings.founds_short(),
+        None => settings.genesis_prefers_short_signatures(),
     };
     let node_reports_short_form = node
         .last_heartbeat()
@@ -49,9 +50,9 @@ pub(crate) fn directive_form(
 
 /// Returns the size in bytes of the longest message that healing may need signed. Returns `None` if
 /// the chain uses the short form, or does not exist yet.
-pub(crate) fn longest_message(state: &KernelState) -> Option<usize> {
+pub(crate) fn longest_message_bytes(state: &KernelState) -> Option<usize> {
     let chain = state.membership.chain()?;
-    if chain.signs_short() {
+    if chain.uses_short_signatures() {
         return None;
     }
 

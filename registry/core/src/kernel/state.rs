@@ -15,13 +15,16 @@ use crate::{
     Now,
     kernel::{
         feature_requests::FeatureRequests,
-        fleet::{Fleet, lifecycle::Managed},
-        frontier_sources::{archives::Archives, certificates::Certificates},
-        membership::{Membership, chain::TrackedChain, conduct::Conduct, disruption::Disruption},
+        fleet::{Fleet, lifecycle::ManagedNode},
+        frontier_sources::{archives::ArchiveReports, certificates::EpochCertificates},
+        membership::{
+            Membership, chain::TrackedChain, conduct::ValidatorConduct,
+            disruption::DisruptionTracker,
+        },
         nodes::{
-            Node, Nodes,
-            liveness::{self, LivenessEvidence, RuntimeFact, Verdicts},
-            tokens::Tokens,
+            Node, RegisteredNodes,
+            liveness::{self, LivenessEvidence, LivenessVerdicts, ProcessStatus},
+            tokens::AdmissionTokens,
         },
         progress::ChainProgress,
         refused_validators::RefusedValidators,
@@ -30,13 +33,13 @@ use crate::{
     types::{
         endorsements::Endorsements,
         instance::InstanceOrigin,
-        node::{Leaving, NodeRecord},
-        plan::Recovering,
-        reason::{Fence, Reason, Stop},
+        node::{DepartureKind, NodeRecord},
+        plan::RecoveryProgress,
+        reason::{DeliberateStop, Fence, NodeStateReason},
         recovery_state::StoreProvenance,
-        rights::Standing,
-        rules::Rules,
-        stored::Stored,
+        rights::SeatApproval,
+        rules::ClusterRules,
+        stored::StoreContents,
     },
 };
 
@@ -44,78 +47,81 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct KernelState {
     /// Registered nodes.
-    pub nodes: Nodes,
+    pub nodes: RegisteredNodes,
     /// Tokens that admit nodes.
-    pub tokens: Tokens,
+    pub tokens: AdmissionTokens,
     /// The chain and its validator set.
     pub membership: Membership,
     /// Managed nodes.
     pub fleet: Fleet,
     /// How validators behave in consensus.
-    pub conduct: Conduct,
+    pub conduct: ValidatorConduct,
     /// The limits, timings and policies from the settings.
-    pub rules: Rules,
+    pub rules: ClusterRules,
     /// What the features ask of the kernel.
     pub(crate) feature_requests: FeatureRequests,
     /// The disruption budget, which limits how many validators Kubernetes may evict at once.
-    pub(crate) disruption: Disruption,
+    pub(crate) disruption: DisruptionTracker,
     /// Commit certificates that prove how far the chain has come.
-    pub(crate) certificates: Certificates,
+    pub(crate) certificates: EpochCertificates,
     /// How far the backup archives reach.
-    pub(crate) archives: Archives,
+    pub(crate) archives: ArchiveReports,
     pub(crate) refused_validators: RefusedValidators,
-    pub(crate) progress: ChainProgress,
+    pub(crate) chain_progress: ChainProgress,
     pub(crate) endorsements: Endorsements,
     /// The validator keys that the owners list in the genesis template, in that order.
-    pub(crate) founders: Vec<PublicKey>,
+    pub(crate) genesis_validator_keys: Vec<PublicKey>,
     /// The generation of this registry's authority key.
-    pub(crate) generation: u64,
+    pub(crate) authority_generation: u64,
     /// The recovery in progress.
-    pub(crate) recovering: Option<Recovering>,
+    pub(crate) recovery_in_progress: Option<RecoveryProgress>,
     /// Whether the store is this registry's own, or was restored or adopted.
     pub(crate) provenance: StoreProvenance,
     /// When this process's lease expires. Unused if the settings require no lease.
-    pub(crate) leased_until: Now,
+    pub(crate) lease_expires_at: Now,
 }
 
 impl KernelState {
     /// Builds the state from the store, for a process that starts at the wall-clock time `wall_ms`.
     pub(crate) fn restored(
-        stored: Stored,
-        rules: &Rules,
+        stored: StoreContents,
+        rules: &ClusterRules,
         wall_ms: u64,
     ) -> Result<Self, GenesisError> {
         Ok(Self {
             membership: Membership::restored(&stored, rules)?,
-            conduct: Conduct::restored(&stored, wall_ms),
+            conduct: ValidatorConduct::restored(&stored, wall_ms),
             fleet: Fleet::restored(&stored, rules),
-            nodes: Nodes::restored(stored.nodes.into_values()),
-            tokens: Tokens::restored(stored.join_token, stored.tokens),
-            progress: ChainProgress::new(stored.genesis.is_some()),
-            certificates: Certificates::restored(stored.certified, stored.epoch_ends),
-            archives: Archives::new(rules.backups.is_continuous && stored.genesis.is_some()),
+            nodes: RegisteredNodes::restored(stored.nodes.into_values()),
+            tokens: AdmissionTokens::restored(stored.join_token, stored.tokens),
+            chain_progress: ChainProgress::new(stored.genesis.is_some()),
+            certificates: EpochCertificates::restored(
+                stored.highest_certificate,
+                stored.epoch_ends,
+            ),
+            archives: ArchiveReports::new(rules.backups.is_continuous && stored.genesis.is_some()),
             refused_validators: RefusedValidators::default(),
             endorsements: stored.endorsements,
-            founders: Vec::new(),
-            generation: 0,
+            genesis_validator_keys: Vec::new(),
+            authority_generation: 0,
             rules: rules.clone(),
             feature_requests: FeatureRequests::default(),
-            disruption: Disruption::default(),
-            recovering: None,
-            provenance: stored.ledger.provenance,
-            leased_until: Now::ZERO,
+            disruption: DisruptionTracker::default(),
+            recovery_in_progress: None,
+            provenance: stored.ballot_state.provenance,
+            lease_expires_at: Now::ZERO,
         })
     }
 
     /// Returns the certificate of the highest block that is known to be final.
-    pub fn certified(&self) -> Option<&CommitCertificate> {
+    pub fn highest_certificate(&self) -> Option<&CommitCertificate> {
         self.certificates.highest(self.membership.chain()?)
     }
 
     /// Returns the bytes that the settings allow for a node's data, if the node is managed.
     pub(crate) fn disk_limit(&self, record: &NodeRecord) -> Option<u64> {
         self.fleet.managed_of(record)?;
-        self.rules.node_disk
+        self.rules.node_disk_bytes
     }
 
     /// Returns whether a report is recent enough for its sender to count as alive.
@@ -136,7 +142,13 @@ impl KernelState {
         let mut heights: Vec<Height> = validators
             .members()
             .iter()
-            .filter_map(|member| self.nodes.by_key(&member.public_key)?.live.beat.as_ref())
+            .filter_map(|member| {
+                self.nodes
+                    .by_key(&member.public_key)?
+                    .volatile
+                    .last_heartbeat
+                    .as_ref()
+            })
             .filter(|(received_at, _)| self.is_recent_report(*received_at, now))
             .map(|(_, heartbeat)| heartbeat.height)
             .collect();
@@ -152,10 +164,10 @@ impl KernelState {
 
     /// Returns, for each key, when another node last reported that it can reach that key. Only
     /// recent heartbeats of trusted nodes count.
-    pub(crate) fn reached(&self, now: Now) -> BTreeMap<PublicKey, Now> {
+    pub(crate) fn last_reached_by_peers(&self, now: Now) -> BTreeMap<PublicKey, Now> {
         let mut last_reached = BTreeMap::new();
         for reporter in self.nodes.all().values() {
-            let Some((received_at, heartbeat)) = &reporter.live.beat else {
+            let Some((received_at, heartbeat)) = &reporter.volatile.last_heartbeat else {
                 continue;
             };
             if !self.is_recent_report(*received_at, now) || !self.is_trusted(&reporter.record) {
@@ -180,12 +192,13 @@ impl KernelState {
     /// process may pause between this check and a signature. For that case, nodes refuse directives
     /// from a registry start that is older than the newest one they have accepted.
     pub fn holds_lease(&self, now: Now) -> bool {
-        self.lapsed(now).is_none()
+        self.lease_fence(now).is_none()
     }
 
     /// Returns [`Fence::NoLease`] if this process needs the lease and does not hold it.
-    pub(crate) fn lapsed(&self, now: Now) -> Option<Fence> {
-        let may_act = !self.rules.takes_lease || now < self.leased_until || mutant!(LeaseIgnored);
+    pub(crate) fn lease_fence(&self, now: Now) -> Option<Fence> {
+        let may_act =
+            !self.rules.takes_lease || now < self.lease_expires_at || mutant!(LeaseIgnored);
         (!may_act).then_some(Fence::NoLease)
     }
 
@@ -239,7 +252,7 @@ impl KernelState {
 
     /// Returns whether a node's release supports the chain's forks, parameter records and
     /// ownership, and shares a protocol version with every validator.
-    pub(crate) fn speaks_with_validators(&self, record: &NodeRecord) -> bool {
+    pub(crate) fn is_compatible_with_validators(&self, record: &NodeRecord) -> bool {
         let Some(chain) = self.membership.chain() else {
             return true;
         };
@@ -264,7 +277,7 @@ impl KernelState {
 
     /// Returns whether the node that an instance runs has a seat in the epoch in force, or gets one
     /// by a signed record.
-    pub(crate) fn is_member(&self, instance: &NodeId) -> bool {
+    pub(crate) fn instance_has_or_gets_seat(&self, instance: &NodeId) -> bool {
         // Check every key of the instance, and not only the newest. A duplicate of the instance on
         // another machine has its own key, and may have registered after the validator.
         let mut records = self.nodes.all().values().map(|node| &node.record);
@@ -283,7 +296,11 @@ impl KernelState {
             return false;
         };
 
-        let mut members = chain.validators.members().iter().chain(chain.called());
+        let mut members = chain
+            .validators
+            .members()
+            .iter()
+            .chain(chain.upcoming_members());
         members.any(|member| {
             member.node_id == *label && !self.nodes.labels().contains_key(&member.public_key)
         })
@@ -308,10 +325,10 @@ impl KernelState {
             return false;
         }
 
-        match record.standing {
-            Standing::Revoked => false,
-            Standing::Approved => true,
-            Standing::Undecided => self.is_implicitly_approved(record),
+        match record.approval {
+            SeatApproval::Revoked => false,
+            SeatApproval::Approved => true,
+            SeatApproval::Undecided => self.is_implicitly_approved(record),
         }
     }
 
@@ -342,7 +359,7 @@ impl KernelState {
     /// naming the node's key in the genesis template.
     pub(crate) fn is_endorsed(&self, node: &Member) -> bool {
         match self.membership.chain() {
-            None => self.founders.contains(&node.public_key),
+            None => self.genesis_validator_keys.contains(&node.public_key),
             Some(chain) => chain
                 .ownerships()
                 .any(|ownership| self.endorsements.endorser(ownership, node).is_some()),
@@ -351,15 +368,15 @@ impl KernelState {
 
     /// Returns the number of validators in a genesis that this registry forms.
     pub(crate) fn genesis_size(&self) -> usize {
-        if self.founders.is_empty() {
+        if self.genesis_validator_keys.is_empty() {
             self.rules.genesis_nodes
         } else {
-            self.founders.len()
+            self.genesis_validator_keys.len()
         }
     }
 
     /// Returns the highest number that any node has ever had, including removed nodes.
-    pub fn max_number(&self) -> u64 {
+    pub fn highest_node_number(&self) -> u64 {
         let registered_numbers = self.nodes.all().values().map(|node| node.record.number);
         let managed_numbers = self
             .fleet
@@ -371,14 +388,14 @@ impl KernelState {
         if mutant!(NumberReused) {
             highest_on_record
         } else {
-            highest_on_record.max(self.fleet.highest_number())
+            highest_on_record.max(self.fleet.highest_reserved_number())
         }
     }
 
     /// Returns what is known about whether a node's process runs.
-    fn runtime_status(&self, record: &NodeRecord) -> RuntimeFact {
+    fn runtime_status(&self, record: &NodeRecord) -> ProcessStatus {
         if let Some(managed) = self.fleet.managed_of(record) {
-            return managed.fact();
+            return managed.runtime_fact();
         }
 
         // No runtime reports the exit of a node that was started by hand. But a drained node is
@@ -386,9 +403,11 @@ impl KernelState {
         let is_drained =
             record.leaving.is_some() && !self.membership.has_or_gets_seat(&record.public_key);
         if is_drained {
-            RuntimeFact::Stopped(Reason::Stopped { how: Stop::Drained })
+            ProcessStatus::Stopped(NodeStateReason::Stopped {
+                how: DeliberateStop::Drained,
+            })
         } else {
-            RuntimeFact::Unmanaged
+            ProcessStatus::Unmanaged
         }
     }
 
@@ -397,7 +416,7 @@ impl KernelState {
         let has_lost_endorsement = record.needs_endorsement
             && !self.is_endorsed(&record.as_member())
             && !self.membership.has_named(&record.public_key);
-        let is_removed = record.leaving == Some(Leaving::Delete);
+        let is_removed = record.leaving == Some(DepartureKind::Delete);
         (has_lost_endorsement || is_removed) && !self.is_trusted(record)
     }
 
@@ -408,15 +427,15 @@ impl KernelState {
             return false;
         }
 
-        let is_removed = record.leaving == Some(Leaving::Delete);
+        let is_removed = record.leaving == Some(DepartureKind::Delete);
         match self.fleet.managed_of(record) {
             // A node that the registry created stays visible until its removal is complete. Its
             // record is deleted then.
-            Some(managed) => is_removed && managed.record.origin == InstanceOrigin::Given,
+            Some(managed) => is_removed && managed.record.origin == InstanceOrigin::External,
             None => {
                 is_removed
                     || self.has_lost_admission(record)
-                    || record.standing == Standing::Revoked
+                    || record.approval == SeatApproval::Revoked
                     || self.has_trusted_successor(record)
             }
         }
@@ -425,26 +444,29 @@ impl KernelState {
     /// Returns whether a trusted key has registered later, and asked for this node's label.
     fn has_trusted_successor(&self, record: &NodeRecord) -> bool {
         self.nodes
-            .namesakes(record)
+            .successors_by_label(record)
             .any(|successor| self.is_trusted(successor))
     }
 
     /// Returns whether a node's disk is full: by its own report, or by that of a trusted node on
     /// the same disk which was last seen no earlier.
     pub(crate) fn has_full_disk(&self, node: &Node) -> bool {
-        if node.full_disk().is_some() {
+        if node.free_bytes_if_disk_full().is_some() {
             return true;
         }
 
         // Disks on different machines can have the same ID, so compare the failure domain too.
-        let disk_of = |node: &Node| Some((node.live.disk_id?, self.failure_domain(&node.record)));
+        let disk_of =
+            |node: &Node| Some((node.volatile.disk_id?, self.failure_domain(&node.record)));
         self.nodes
             .all()
             .values()
-            .filter(|other| other.full_disk().is_some() && self.is_trusted(&other.record))
+            .filter(|other| {
+                other.free_bytes_if_disk_full().is_some() && self.is_trusted(&other.record)
+            })
             .any(|other| {
                 let is_same_disk = disk_of(other).is_some() && disk_of(other) == disk_of(node);
-                is_same_disk && other.live.heard >= node.live.heard
+                is_same_disk && other.volatile.last_seen_at >= node.volatile.last_seen_at
             })
     }
 
@@ -459,7 +481,7 @@ impl KernelState {
         let is_retired = is_being_removed
             || record.leaving.is_some()
             || record.superseded_by.is_some()
-            || record.standing == Standing::Revoked;
+            || record.approval == SeatApproval::Revoked;
 
         let is_fit = node
             .last_heartbeat()
@@ -485,43 +507,46 @@ impl KernelState {
     }
 
     /// Returns whether a node may be down because of a planned restart.
-    pub(crate) fn is_excused(&self, record: &NodeRecord, now: Now) -> bool {
+    pub(crate) fn is_in_planned_restart(&self, record: &NodeRecord, now: Now) -> bool {
         self.fleet
             .managed_of(record)
-            .and_then(|managed| self.feature_requests.excused_until(&managed.record.label))
+            .and_then(|managed| {
+                self.feature_requests
+                    .restart_grace_until(&managed.record.label)
+            })
             .is_some_and(|until| now < until)
     }
 
     /// Returns the liveness of every registered node, and of every managed instance that has not
     /// registered yet. Silent nodes that are gone for good are left out, so that they appear in no
     /// status, metric or alert.
-    pub fn verdicts(&self, now: Now) -> Verdicts {
-        let last_reached = self.reached(now);
+    pub fn liveness_verdicts(&self, now: Now) -> LivenessVerdicts {
+        let last_reached = self.last_reached_by_peers(now);
         let judge = |evidence: &LivenessEvidence| {
             liveness::judge(
                 evidence,
                 now,
                 self.rules.timings.unhealthy_after,
-                self.rules.timings.peer_word,
+                self.rules.timings.peer_report_ttl,
             )
         };
         let mut verdicts = BTreeMap::new();
 
         for (label, node) in self.nodes.all() {
             let verdict = judge(&LivenessEvidence {
-                superseded: node.record.superseded_by.clone(),
-                runtime: self.runtime_status(&node.record),
-                heard: node.live.heard,
-                beat: node.live.beat.is_some(),
-                hung: node.is_hung(),
-                syncing: node
+                superseded_by: node.record.superseded_by.clone(),
+                process_status: self.runtime_status(&node.record),
+                last_seen_at: node.volatile.last_seen_at,
+                has_sent_heartbeat: node.volatile.last_heartbeat.is_some(),
+                is_hung: node.is_hung(),
+                is_syncing: node
                     .last_heartbeat()
                     .is_some_and(|heartbeat| heartbeat.syncing),
-                reached: last_reached.get(&node.record.public_key).copied(),
+                last_reached_by_peer_at: last_reached.get(&node.record.public_key).copied(),
             });
 
             let is_silent = matches!(verdict.state, NodeState::Failed | NodeState::Stopped)
-                || verdict.reason == Some(Reason::NotHeardYet);
+                || verdict.reason == Some(NodeStateReason::NotSeenSinceStart);
             if is_silent && self.has_departed(&node.record) {
                 continue;
             }
@@ -536,13 +561,13 @@ impl KernelState {
             }
 
             let verdict = judge(&LivenessEvidence {
-                superseded: None,
-                runtime: managed.fact(),
-                heard: None,
-                beat: false,
-                syncing: false,
-                hung: false,
-                reached: None,
+                superseded_by: None,
+                process_status: managed.runtime_fact(),
+                last_seen_at: None,
+                has_sent_heartbeat: false,
+                is_syncing: false,
+                is_hung: false,
+                last_reached_by_peer_at: None,
             });
             verdicts.insert(label.clone(), verdict);
         }
@@ -568,7 +593,7 @@ impl KernelState {
             .nodes
             .all()
             .get(&record.label)
-            .is_some_and(|node| node.live.caught_up_since.is_some());
+            .is_some_and(|node| node.volatile.caught_up_since.is_some());
         if is_in_reserve && is_caught_up {
             Role::Standby
         } else {
@@ -598,6 +623,6 @@ impl KernelState {
     /// Returns the zone of a node: the one that its runtime reports, or else the one it registered.
     pub fn zone_of<'a>(&'a self, record: &'a NodeRecord) -> Option<&'a Zone> {
         let managed = self.fleet.managed_of(record);
-        managed.and_then(Managed::zone).or(record.zone.as_ref())
+        managed.and_then(ManagedNode::zone).or(record.zone.as_ref())
     }
 }

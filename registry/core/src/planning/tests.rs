@@ -12,22 +12,22 @@ use axolotl_common::{
 use proptest::prelude::*;
 
 use self::world::{Life, World};
-use super::{Snapshot, decide};
+use super::{PlanInput, decide};
 use crate::{
     Now,
     features::upgrades::{turns::Rollout, types::UpgradeStep},
     kernel::{
         fleet::STOP_GRACE,
         planner::{
-            observed::{CandidateStage, NEWS_GRACE, ValidatorCondition},
+            observed::{CandidateStage, REPORT_RECHECK_INTERVAL, ValidatorCondition},
             permits::Inhibitor,
             *,
         },
     },
     types::{
         instance::InstanceOrigin,
-        plan::{Action, Plan, QuorumLack, Recovering, Waiting},
-        reason::{Reason, Removal},
+        plan::{Plan, PlanAction, PlanWaitReason, QuorumShortfall, RecoveryProgress},
+        reason::{NodeStateReason, RemovalReason},
     },
 };
 
@@ -239,11 +239,11 @@ fn without_a_quorum_replacements_are_spawned_but_no_change_is_signed() {
     happen(&mut world, &Event::Wait(100)).unwrap();
     assert_eq!((world.spawned, world.pending.is_none()), (2, true));
     let planned = world.plan();
-    let lacks_quorum = |waiting: &Waiting| match waiting {
-        Waiting::Quorum { lack, .. } => matches!(
+    let lacks_quorum = |waiting: &PlanWaitReason| match waiting {
+        PlanWaitReason::Quorum { lack, .. } => matches!(
             lack,
-            QuorumLack::Next { .. }
-                | QuorumLack::Present {
+            QuorumShortfall::NewSet { .. }
+                | QuorumShortfall::RecentlyVoting {
                     voting: 2,
                     n: 4,
                     quorum: 3
@@ -268,24 +268,25 @@ fn no_change_is_proposed_unless_a_quorum_of_validators_was_seen_recently() {
         world.elapse();
     }
     let proposes = |plan: &Plan| {
-        let of_change = |action: &Action| matches!(action, Action::Propose { .. });
+        let of_change = |action: &PlanAction| matches!(action, PlanAction::Propose { .. });
         plan.actions.iter().any(of_change)
     };
     // node3 may be silent as well: it is not known yet.
     let (desired, mut observed) = (world.desired(), world.observe());
     let planned = decide(&desired, &observed, world.now);
     assert!(proposes(&planned), "{planned:?}");
-    observed.kernel.seats[2].lately = false;
+    observed.kernel.seats[2].has_recent_report = false;
     let planned = decide(&desired, &observed, world.now);
     assert!(!proposes(&planned), "{planned:?}");
-    let present = QuorumLack::Present {
+    let present = QuorumShortfall::RecentlyVoting {
         voting: 2,
         n: 4,
         quorum: 3,
     };
-    let waits = |w: &Waiting| matches!(w, Waiting::Quorum { lack, .. } if *lack == present);
+    let waits =
+        |w: &PlanWaitReason| matches!(w, PlanWaitReason::Quorum { lack, .. } if *lack == present);
     assert!(planned.waiting.iter().any(waits), "{planned:?}");
-    assert_eq!(planned.next, Some(world.now + NEWS_GRACE));
+    assert_eq!(planned.replan_at, Some(world.now + REPORT_RECHECK_INTERVAL));
 }
 
 /// It may vote with the next block.
@@ -295,9 +296,9 @@ fn an_upgrade_does_not_restart_a_briefly_lagging_validator_that_the_quorum_needs
         let world = World::new(n, 10, true);
         let mut observed = world.observe();
         let seat = observed.kernel.seats.last_mut().unwrap();
-        seat.catches_up = catches_up;
+        seat.is_catching_up = catches_up;
         seat.condition = ValidatorCondition::Waiting {
-            why: Reason::Syncing,
+            why: NodeStateReason::Syncing,
             until: None,
         };
         observed.rollout = Some(Rollout {
@@ -310,7 +311,7 @@ fn an_upgrade_does_not_restart_a_briefly_lagging_validator_that_the_quorum_needs
             others: vec![NodeId::numbered(n)],
         });
         let plan = decide(&world.desired(), &observed, world.now);
-        let step = Action::Upgrade(UpgradeStep::Restart(NodeId::numbered(n)));
+        let step = PlanAction::Upgrade(UpgradeStep::Restart(NodeId::numbered(n)));
         assert_eq!(plan.actions.contains(&step), restarts, "{n}: {plan:?}");
     }
 }
@@ -319,15 +320,18 @@ fn an_upgrade_does_not_restart_a_briefly_lagging_validator_that_the_quorum_needs
 fn nothing_is_removed_before_a_recovered_epoch_has_a_block() {
     let world = World::new(4, 10, true);
     let mut observed = world.observe();
-    let place = observed.kernel.places.first_mut().unwrap();
-    (place.origin, place.member) = (InstanceOrigin::Registry, false);
-    place.useless = Some(Removal::Silent);
+    let place = observed.kernel.instances.first_mut().unwrap();
+    (place.origin, place.has_or_gets_seat) = (InstanceOrigin::Registry, false);
+    place.removal_reason = Some(RemovalReason::Silent);
     for keeps_volumes in [true, false] {
         observed.kernel.inhibitors = Vec::from_iter(keeps_volumes.then_some(Inhibitor::FirstBlock));
         let plan = decide(&world.desired(), &observed, world.now);
-        let removes = |action: &Action| matches!(action, Action::Remove { .. });
+        let removes = |action: &PlanAction| matches!(action, PlanAction::Remove { .. });
         assert_eq!(plan.actions.iter().any(removes), !keeps_volumes, "{plan:?}");
-        assert!(!keeps_volumes || plan.next.is_some(), "it is looked again");
+        assert!(
+            !keeps_volumes || plan.replan_at.is_some(),
+            "it is looked again"
+        );
     }
 }
 
@@ -338,21 +342,21 @@ fn a_recovery_spawns_and_keeps_replacements_even_while_scaling_down() {
     world.target = 2;
     happen(&mut world, &Event::Stop(1)).unwrap();
     world.now += 2 * STOP_GRACE;
-    let recovering = Some(Recovering {
+    let recovering = Some(RecoveryProgress {
         phase: RecoveryPhase::Surveying,
         summary: Notice::default(),
-        locked: Vec::new(),
+        locked_record_members: Vec::new(),
     });
-    let spawns = |observed: &Snapshot| {
+    let spawns = |observed: &PlanInput| {
         let plan = decide(&world.desired(), observed, world.now);
         let spawns = plan.actions.iter();
         spawns
-            .filter(|action| matches!(action, Action::Spawn { .. }))
+            .filter(|action| matches!(action, PlanAction::Spawn { .. }))
             .count()
     };
     let mut observed = world.observe();
     assert_eq!(spawns(&observed), 0);
-    observed.kernel.recovering = recovering.clone();
+    observed.kernel.recovery = recovering.clone();
     assert_eq!(spawns(&observed), 1);
 
     let mut world = World::new(4, 10, false);
@@ -363,9 +367,9 @@ fn a_recovery_spawns_and_keeps_replacements_even_while_scaling_down() {
     }
     for (recovering, removed) in [(None, true), (recovering, false)] {
         let mut observed = world.observe();
-        observed.kernel.recovering = recovering;
+        observed.kernel.recovery = recovering;
         let plan = decide(&world.desired(), &observed, world.now);
-        let removes = |action: &Action| matches!(action, Action::Remove { .. });
+        let removes = |action: &PlanAction| matches!(action, PlanAction::Remove { .. });
         assert_eq!(plan.actions.iter().any(removes), removed, "{plan:?}");
     }
 }
@@ -395,7 +399,7 @@ fn scaling_up_waits_until_no_validator_is_failed() {
     happen(&mut world, &Event::Scale(6)).unwrap();
     happen(&mut world, &Event::Wait(40)).unwrap();
     let planned = world.plan();
-    let raise = Waiting::Raise { have: 4, wanted: 6 };
+    let raise = PlanWaitReason::ScaleUpDeferred { have: 4, wanted: 6 };
     assert!(planned.waiting.contains(&raise), "{planned:?}");
     assert_eq!((world.set.len(), world.spawned), (4, 1));
     world.broken = false;
@@ -407,25 +411,37 @@ fn scaling_up_waits_until_no_validator_is_failed() {
 fn a_departure_is_refused_below_the_minimum_size_or_without_a_voting_quorum() {
     let world = World::new(4, 10, true);
     let mut observed = world.observe();
-    assert_eq!(may_leave(&observed.kernel, &NodeId::numbered(2)), Ok(()));
+    assert_eq!(
+        check_departure(&observed.kernel, &NodeId::numbered(2)),
+        Ok(())
+    );
     observed.kernel.runs_nodes = false;
     observed.kernel.rules.min_nodes = 4;
-    let lack = QuorumLack::Floor { left: 3, min: 4 };
-    assert_eq!(may_leave(&observed.kernel, &NodeId::numbered(2)), Err(lack));
+    let lack = QuorumShortfall::BelowMinNodes { left: 3, min: 4 };
+    assert_eq!(
+        check_departure(&observed.kernel, &NodeId::numbered(2)),
+        Err(lack)
+    );
     observed.kernel.rules.min_nodes = 2;
-    assert_eq!(may_leave(&observed.kernel, &NodeId::numbered(2)), Ok(()));
+    assert_eq!(
+        check_departure(&observed.kernel, &NodeId::numbered(2)),
+        Ok(())
+    );
     for seat in &mut observed.kernel.seats[2..] {
         seat.condition = ValidatorCondition::Waiting {
-            why: Reason::Unheard,
+            why: NodeStateReason::HeartbeatOverdue,
             until: None,
         };
     }
-    let lack = QuorumLack::Voting {
+    let lack = QuorumShortfall::Voting {
         voting: 2,
         n: 4,
         quorum: 3,
     };
-    assert_eq!(may_leave(&observed.kernel, &NodeId::numbered(2)), Err(lack));
+    assert_eq!(
+        check_departure(&observed.kernel, &NodeId::numbered(2)),
+        Err(lack)
+    );
 }
 
 #[test]
@@ -444,16 +460,16 @@ fn a_recovery_gets_a_node_for_each_vacant_seat_of_a_locked_record() {
         ("it replaces a survivor", vec![a, new, c, d], 3),
         ("it adds a seat", vec![a, b, c, d, new], 3),
     ] {
-        observed.kernel.recovering = Some(Recovering {
+        observed.kernel.recovery = Some(RecoveryProgress {
             phase: RecoveryPhase::Surveying,
             summary: Notice::default(),
-            locked,
+            locked_record_members: locked,
         });
         let plan = decide(&world.desired(), &observed, world.now);
         let spawns = plan
             .actions
             .iter()
-            .filter(|action| matches!(action, Action::Spawn { .. }));
+            .filter(|action| matches!(action, PlanAction::Spawn { .. }));
         assert_eq!(spawns.count(), expected, "{what}: {plan:?}");
     }
 }
@@ -463,11 +479,14 @@ fn no_candidate_is_surplus_until_every_validator_has_reported_to_a_restarted_reg
     let mut world = World::new(4, 10, false);
     world.nodes.insert(5, world.nodes[&1].clone());
     let mut observed = world.observe().kernel;
-    assert_eq!(surplus(&world.desired(), &observed), [NodeId::numbered(5)]);
+    assert_eq!(
+        surplus_candidates(&world.desired(), &observed),
+        [NodeId::numbered(5)]
+    );
 
     observed.seats[0].condition = ValidatorCondition::Waiting {
-        why: Reason::NotHeardYet,
+        why: NodeStateReason::NotSeenSinceStart,
         until: None,
     };
-    assert_eq!(surplus(&world.desired(), &observed), []);
+    assert_eq!(surplus_candidates(&world.desired(), &observed), []);
 }

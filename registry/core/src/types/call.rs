@@ -6,7 +6,7 @@ use super::refusal::CallRefusal;
 
 /// The sender of a request whose signature has been verified.
 #[derive(Clone, Copy, Debug)]
-pub struct Signed {
+pub struct VerifiedCaller {
     /// The key that signed the request.
     pub key: PublicKey,
     /// The signed counter of the request, by which replays are detected.

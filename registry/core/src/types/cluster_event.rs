@@ -16,13 +16,13 @@ use strum::{IntoStaticStr, VariantNames};
 use super::{
     admin_call::AdminCall,
     disks::DiskEvent,
-    instance::Crash,
-    milestone::Milestone,
-    node::Leaving,
-    plan::{Need, SeatChange, Waiting},
-    reason::{Reason, Removal, Stop},
+    instance::CrashCause,
+    milestone::RecoveryMilestone,
+    node::DepartureKind,
+    plan::{PlanWaitReason, SeatChange, SpawnReason},
+    reason::{DeliberateStop, NodeStateReason, RemovalReason},
     refusal::LabelOrigin,
-    text::names,
+    text::join_labels,
 };
 use crate::features::{
     history::types::DataStep, maintenance::types::MaintenanceEvent, scaling::types::ObserverEvent,
@@ -81,7 +81,7 @@ pub enum ClusterEvent {
         incarnation: u64,
         /// How the label of the node was chosen.
         #[serde(rename = "welcome")]
-        welcome: LabelOrigin,
+        label_origin: LabelOrigin,
     },
     /// The genesis was formed.
     GenesisFormed {
@@ -102,14 +102,14 @@ pub enum ClusterEvent {
         /// Label of the node.
         node: NodeId,
         /// Why the node counts as failed.
-        why: Reason,
+        why: NodeStateReason,
     },
     /// The registry receives no heartbeats from a node, but the node's peers reach it.
     Unreachable {
         /// Label of the node.
         node: NodeId,
         /// How long ago the last heartbeat arrived.
-        why: Reason,
+        why: NodeStateReason,
     },
     /// The votes of a validator do not reach the others.
     NotVoting {
@@ -164,7 +164,7 @@ pub enum ClusterEvent {
         /// Label of the node.
         node: NodeId,
         /// Why the node is added.
-        why: Need,
+        why: SpawnReason,
     },
     /// A node was started for the first time.
     Spawned {
@@ -192,7 +192,7 @@ pub enum ClusterEvent {
         /// Label of the node.
         node: NodeId,
         /// How the node crashed.
-        how: Crash,
+        how: CrashCause,
         /// Milliseconds until the node is started again.
         wait_ms: u64,
         /// Crashes in a row.
@@ -203,7 +203,7 @@ pub enum ClusterEvent {
         /// Label of the node.
         node: NodeId,
         /// How the node was stopped.
-        how: Stop,
+        how: DeliberateStop,
     },
     /// The registry stopped a node.
     StoppedByRegistry {
@@ -220,7 +220,7 @@ pub enum ClusterEvent {
         /// Label of the node.
         node: NodeId,
         /// Why the node is removed.
-        why: Removal,
+        why: RemovalReason,
     },
     /// A node was removed.
     Removed {
@@ -281,7 +281,7 @@ pub enum ClusterEvent {
         /// Label of the node.
         node: NodeId,
         /// Whether the node is drained or deleted.
-        how: Leaving,
+        how: DepartureKind,
         /// Whether the node is a validator, or is about to become one.
         votes: bool,
         /// First and last block whose state only this node holds.
@@ -392,11 +392,11 @@ pub enum ClusterEvent {
     /// A recovery took a step, which provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
-    Recovery(Milestone),
+    Recovery(RecoveryMilestone),
     /// The registry has started to wait for something. The reason provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
-    Waiting(Waiting),
+    Waiting(PlanWaitReason),
 }
 
 impl ClusterEvent {
@@ -587,7 +587,7 @@ impl fmt::Display for ClusterEvent {
             Self::Registered {
                 node,
                 incarnation,
-                welcome: label_origin,
+                label_origin,
             } => write!(f, "{node} registered (start {incarnation}): {label_origin}"),
             Self::GenesisFormed {
                 chain_id,
@@ -596,7 +596,7 @@ impl fmt::Display for ClusterEvent {
             } => write!(
                 f,
                 "formed genesis {genesis} of chain {chain_id}: {}",
-                names(validators, ", ")
+                join_labels(validators, ", ")
             ),
             Self::Healthy { node } => write!(f, "{node} is healthy"),
             Self::Failed { node, why } => write!(f, "{node} failed: {why}"),
@@ -655,7 +655,7 @@ impl fmt::Display for ClusterEvent {
             } => write!(
                 f,
                 "epoch {epoch} is in force: validators {} (quorum {quorum})",
-                names(validators, ", ")
+                join_labels(validators, ", ")
             ),
             Self::EpochVoid { epoch } => {
                 write!(f, "epoch {epoch} expired before it was included in a block")
@@ -694,8 +694,8 @@ impl fmt::Display for ClusterEvent {
                 }
 
                 f.write_str(match how {
-                    Leaving::Drain => "its data is kept",
-                    Leaving::Delete => "its data is deleted if a registry created it",
+                    DepartureKind::Drain => "its data is kept",
+                    DepartureKind::Delete => "its data is deleted if a registry created it",
                 })?;
 
                 match unique_state {
@@ -731,7 +731,7 @@ impl fmt::Display for ClusterEvent {
                     stopping => write!(
                         f,
                         "shutdown: stopping {} in this order",
-                        names(stopping, ", ")
+                        join_labels(stopping, ", ")
                     )?,
                 }
                 f.write_str("; no node is started until the registry restarts")

@@ -8,32 +8,33 @@ use strum::{IntoStaticStr, VariantNames};
 
 /// How fast a node's disk fills up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Growth {
+pub struct DiskGrowth {
     /// Growth of everything on the node's disk, in bytes per day.
     #[serde(rename = "disk")]
-    pub disk: u64,
+    pub disk_bytes_per_day: u64,
     /// Growth of the node's own data, in bytes per day.
     #[serde(rename = "data")]
-    pub data: u64,
+    pub data_bytes_per_day: u64,
 }
 
-impl Growth {
+impl DiskGrowth {
     /// Returns whether either rate differs from the stored one by more than a quarter. A smaller
     /// change is not worth a write to the store.
     pub(crate) fn differs_from(self, stored: Self) -> bool {
         let differs = |new: u64, old: u64| new.abs_diff(old) > old / 4;
-        differs(self.disk, stored.disk) || differs(self.data, stored.data)
+        differs(self.disk_bytes_per_day, stored.disk_bytes_per_day)
+            || differs(self.data_bytes_per_day, stored.data_bytes_per_day)
     }
 }
 
 /// A volume that is running out of space, and that the runtime should expand if it can.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShortVolume {
+pub struct VolumeToExpand {
     /// Label under which the runtime runs the node.
     pub node: NodeId,
     /// Size of the file system as the node sees it, in bytes. `None` if the node has exited because
     /// the file system is full.
-    pub size: Option<u64>,
+    pub size_bytes: Option<u64>,
 }
 
 /// A decision about the space for a node's data.

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use axolotl_common::registry_api::{Coded, Event, NodeState};
 
-use super::{cluster_event::ClusterEvent, stored::Write, text::rfc3339};
+use super::{cluster_event::ClusterEvent, stored::StoreWrite, text::rfc3339};
 use crate::Now;
 
 /// The readings of the monotonic clock and the wall clock at one moment.
@@ -18,7 +18,7 @@ pub struct Moment {
 
 /// An event that is recorded in the metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Count {
+pub enum MetricEvent {
     /// A heartbeat was accepted.
     Heartbeat,
     /// A node was started again with its data.
@@ -34,7 +34,7 @@ pub enum Count {
 pub enum Effect {
     /// Make this write durable before performing any later effect. If the write fails, no later
     /// effect is performed, and the registry exits.
-    Persist(Write),
+    Persist(StoreWrite),
     /// Store and publish an event. It is synced to disk with the next write.
     Event(Event),
     /// Wake the control streams to the nodes, because there may be something to send.
@@ -47,9 +47,9 @@ pub enum Effect {
     /// `None` means that there is no such deadline.
     WakeAt(Option<Now>),
     /// Publish the number of nodes in each state.
-    States(BTreeMap<NodeState, usize>),
+    PublishNodeCounts(BTreeMap<NodeState, usize>),
     /// Record an event in the metrics.
-    Count(Count),
+    RecordMetric(MetricEvent),
 }
 
 /// The outcome of an input. The answer may leave the process only after the effects are performed.
@@ -64,14 +64,14 @@ pub struct Outcome<T> {
 
 /// Collects the effects of one turn, which is the handling of one input.
 #[derive(Debug)]
-pub(crate) struct Output {
+pub(crate) struct TurnOutput {
     /// Time of the turn.
     pub(crate) at: Moment,
     next_event_id: u64,
     effects: Vec<Effect>,
 }
 
-impl Output {
+impl TurnOutput {
     /// Starts a turn whose first event gets the ID `next_event_id`.
     pub(crate) fn new(at: Moment, next_event_id: u64) -> Self {
         Self {
@@ -87,7 +87,7 @@ impl Output {
     }
 
     /// Allocates the ID for an event.
-    pub(crate) fn number(&mut self) -> u64 {
+    pub(crate) fn allocate_event_id(&mut self) -> u64 {
         let id = self.next_event_id;
         self.next_event_id += 1;
         id
@@ -105,14 +105,14 @@ impl Output {
         self.effects.push(effect);
     }
 
-    pub(crate) fn persist(&mut self, write: Write) {
+    pub(crate) fn persist(&mut self, write: StoreWrite) {
         self.push(Effect::Persist(write));
     }
 
     /// Emits an event about something that happened or was decided.
     pub(crate) fn event(&mut self, event: &ClusterEvent) {
         let log_entry = Event {
-            id: self.number(),
+            id: self.allocate_event_id(),
             time: rfc3339(self.at.wall_ms),
             kind: event.kind(),
             node: event.node().cloned(),

@@ -31,12 +31,12 @@ impl Endorsements {
     pub(crate) fn is_revoked(&self, owner: &Owner, node: &PublicKey) -> bool {
         owner.has_revoked(node)
             || self
-                .unrecorded(owner)
+                .unrecorded_revocations(owner)
                 .any(|revocation| revocation.node == *node)
     }
 
     /// Returns the owner's revocations that are missing from `owner`, its entry in a record.
-    pub(crate) fn unrecorded<'a>(
+    pub(crate) fn unrecorded_revocations<'a>(
         &'a self,
         owner: &'a Owner,
     ) -> impl Iterator<Item = &'a Revocation> {
@@ -59,7 +59,7 @@ impl Endorsements {
     }
 
     /// Returns the tenure with which a node gains a seat, which carries its endorsement. Without an
-    /// endorsement the tenure is [`Tenure::Held`], which validators refuse for a new holder.
+    /// endorsement the tenure is [`Tenure::RelayCandidate`], which validators refuse for a new holder.
     pub(crate) fn tenure(&self, node: &Member) -> Tenure {
         match self.endorsed.get(&node.public_key) {
             Some(endorsement) => Tenure::Endorsed(endorsement.signature),
@@ -69,7 +69,7 @@ impl Endorsements {
 
     /// Returns the ownership for a record in which `members` take the seats of `old_set`, position
     /// by position. It includes every known revocation. Returns `None` on a chain without owners.
-    pub(crate) fn successor(
+    pub(crate) fn next_ownership(
         &self,
         old_set: &ValidatorSet,
         members: &[Member],
@@ -77,7 +77,7 @@ impl Endorsements {
         let mut ownership = old_set.ownership()?.for_next_epoch();
 
         for owner in &mut ownership.owners {
-            let unrecorded: Vec<Revocation> = self.unrecorded(owner).copied().collect();
+            let unrecorded: Vec<Revocation> = self.unrecorded_revocations(owner).copied().collect();
             owner.revoked.extend(unrecorded);
         }
 

@@ -12,7 +12,7 @@ use axolotl_common::{
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 
-use super::reason::{Removal, Stop};
+use super::reason::{DeliberateStop, RemovalReason};
 use crate::Now;
 
 /// What created an instance.
@@ -24,7 +24,7 @@ pub enum InstanceOrigin {
     /// Another tool, such as Docker Compose, created the instance. The registry watches and
     /// restarts it, but never removes it.
     #[serde(rename = "Given")]
-    Given,
+    External,
 }
 
 /// One of several machines on which a runtime runs nodes.
@@ -76,10 +76,10 @@ pub struct ManagedRecord {
     /// The number of attempts to start the node. It is stored before each attempt.
     pub generation: u64,
     /// Set if the node was stopped on purpose. The registry then does not restart it.
-    pub stopped: Option<Stop>,
+    pub stopped: Option<DeliberateStop>,
     /// Set, with the reason, if the node is being removed. It is stored before the removal starts.
     #[serde(default)]
-    pub removing: Option<Removal>,
+    pub removing: Option<RemovalReason>,
     /// The running instance, or the last one.
     pub instance: Option<Instance>,
     /// The release with which the node was last started, stored before each start. `None` means the
@@ -134,7 +134,7 @@ impl ManagedRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum Crash {
+pub enum CrashCause {
     /// The process ended by itself with an error code.
     ExitCode {
         /// The code, not 0.
@@ -150,7 +150,7 @@ pub enum Crash {
     /// The process ended, and its exit status is unknown.
     #[serde(rename = "unseen")]
     #[strum(serialize = "unseen")]
-    Unseen,
+    ExitStatusUnknown,
     /// The instance no longer exists in the runtime.
     Gone,
     /// The orchestrator ended the instance in order to run it elsewhere: its pod was deleted, or
@@ -161,7 +161,7 @@ pub enum Crash {
     /// The instance ended while no registry was watching it.
     #[serde(rename = "while_away")]
     #[strum(serialize = "while_away")]
-    WhileAway {
+    ExitedUnmonitored {
         /// The container engine's status text, such as `Exited (137) 2 minutes ago`.
         status: String,
     },
@@ -172,7 +172,7 @@ pub enum Crash {
     },
 }
 
-impl Crash {
+impl CrashCause {
     /// Returns whether the node exited because its disk is full. A node then exits with code 28
     /// (`ENOSPC`), which most runtimes report as the fault `disk_full`.
     pub(crate) fn is_disk_full(&self) -> bool {
@@ -183,17 +183,17 @@ impl Crash {
     }
 }
 
-impl fmt::Display for Crash {
+impl fmt::Display for CrashCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::ExitCode { status } => write!(f, "exit code {status}"),
             Self::Signal { signal } => write!(f, "killed by signal {signal}"),
             Self::OutOfMemory => f.write_str("out of memory: limit exceeded"),
-            Self::Unseen => f.write_str("exit status unknown"),
+            Self::ExitStatusUnknown => f.write_str("exit status unknown"),
             Self::Gone => f.write_str("disappeared, exit status unknown"),
             Self::Evicted => f.write_str("its pod was deleted, or its machine was drained"),
             Self::NeverStarted => f.write_str("its container was never started"),
-            Self::WhileAway { status } => write!(f, "exited while unmonitored: {status}"),
+            Self::ExitedUnmonitored { status } => write!(f, "exited while unmonitored: {status}"),
             Self::StartFailed { fault } => fault.fmt(f),
         }
     }
@@ -203,25 +203,25 @@ impl fmt::Display for Crash {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EndCause {
     /// A person stopped the instance.
-    Stopped(Stop),
+    Stopped(DeliberateStop),
     /// The registry stopped the instance.
     ByRegistry,
     /// The instance crashed, or could not be started.
-    Crash(Crash),
+    Crash(CrashCause),
 }
 
 /// The end of an instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstanceEnd {
     /// How the instance ended.
-    pub how: EndCause,
+    pub cause: EndCause,
     /// When the end was observed.
-    pub at: Now,
+    pub observed_at: Now,
 }
 
 /// What a runtime can do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Capabilities {
+pub struct RuntimeCapabilities {
     /// Whether the runtime starts and stops nodes. If not, operators or other tools do.
     pub starts_nodes: bool,
     /// Whether the runtime also creates the nodes of the genesis. If not, another tool does, such
@@ -245,11 +245,11 @@ pub struct SpawnSpec {
     /// Whether the node must keep the state of every block since the genesis.
     pub archive: bool,
     /// The machine with the node's data, if the runtime uses several and the node has run before.
-    pub home: Option<Machine>,
+    pub home_machine: Option<Machine>,
     /// The zones for a node that has no machine yet, best first. Empty if the runtime knows none.
     pub zones: Vec<Zone>,
     /// The zone under maintenance, which a runtime that chooses zones itself must avoid.
-    pub reserved: Option<Zone>,
+    pub reserved_zone: Option<Zone>,
     /// Path of the node's program, or its image. `None` means the one in the registry's settings.
     pub release: Option<String>,
 }
@@ -291,11 +291,11 @@ pub enum RuntimeCommand {
 
 /// How an instance ended, as the runtime observes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Exit {
+pub enum InstanceExit {
     /// The instance shut down cleanly, because it was asked to stop.
     Clean,
     /// The instance ended by a signal, with an error, or in a way that was not observed.
-    Crash(Crash),
+    Crash(CrashCause),
 }
 
 /// An instance that the runtime has, running or not.
@@ -306,7 +306,7 @@ pub struct ListedInstance {
     /// What created the instance.
     pub origin: InstanceOrigin,
     /// How the instance ended; `None` while it runs.
-    pub ended: Option<Exit>,
+    pub ended: Option<InstanceExit>,
 }
 
 /// A change that the runtime reports, whether or not the registry caused it.
@@ -328,7 +328,7 @@ pub enum RuntimeChange {
         /// [`Instance::token`] of the ended instance.
         token: String,
         /// How the instance ended.
-        exit: Exit,
+        exit: InstanceExit,
     },
     /// An instance was removed, by the registry or by others.
     Removed {
@@ -347,5 +347,5 @@ pub enum RuntimeChange {
         fault: Option<Notice>,
     },
     /// Changes may have been missed, so the registry must list all instances again.
-    Look,
+    Relist,
 }

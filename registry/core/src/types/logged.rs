@@ -14,7 +14,7 @@ use axolotl_common::{
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{milestone::Opening, reason::Stop};
+use super::{milestone::BallotReason, reason::DeliberateStop};
 
 /// An event that incidents or the detection of halts depend on.
 #[derive(Debug, Deserialize)]
@@ -36,7 +36,7 @@ pub(crate) enum LoggedEvent {
     },
     Stopped {
         node: NodeId,
-        how: Stop,
+        how: DeliberateStop,
     },
     Replacement {
         node: NodeId,
@@ -54,7 +54,7 @@ pub(crate) enum LoggedEvent {
     },
     NodeAdded {
         node: NodeId,
-        why: AddedFor,
+        why: LoggedSpawnReason,
     },
     GenesisFormed {
         validators: BTreeSet<NodeId>,
@@ -72,7 +72,7 @@ pub(crate) enum LoggedEvent {
         height: Height,
     },
     BallotOpened {
-        why: Opening,
+        why: BallotReason,
     },
     RecordSigned {},
     Started {},
@@ -103,14 +103,14 @@ pub(crate) enum FailureCause {
 /// other reasons do not parse.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
-pub(crate) enum AddedFor {
+pub(crate) enum LoggedSpawnReason {
     Failed { node: NodeId },
     Leaving { node: NodeId },
 }
 
 impl LoggedEvent {
     /// Parses a stored event. Returns `None` if it is none of the events of this enum.
-    pub(crate) fn of(event: &Event) -> Option<Self> {
+    pub(crate) fn parse(event: &Event) -> Option<Self> {
         Self::deserialize(json!({ "code": event.code, "data": event.data })).ok()
     }
 }

@@ -14,7 +14,7 @@ use super::plan::SeatChange;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum Milestone {
+pub enum RecoveryMilestone {
     /// The registry adopted from a node a record that its authority signed, but its store lacked.
     RecordAdopted {
         /// Epoch of the record.
@@ -28,7 +28,7 @@ pub enum Milestone {
     /// The recovery is complete: the epoch that was to be replaced is no longer in force.
     #[serde(rename = "over")]
     #[strum(serialize = "over")]
-    Over {
+    Completed {
         /// The epoch in force.
         epoch: Epoch,
     },
@@ -39,7 +39,7 @@ pub enum Milestone {
         /// All epochs up to this one are to be sealed.
         epoch: Epoch,
         /// Reason for the attempt.
-        why: Opening,
+        why: BallotReason,
     },
     /// The same validators get a new epoch number, so that those which sealed can vote again.
     Renumbered,
@@ -48,7 +48,7 @@ pub enum Milestone {
     /// A validator had already sealed before this attempt, so the recovery must be completed.
     SealFound,
     /// The survivors are ordered to seal.
-    SealOrdered(Arithmetic),
+    SealOrdered(RecoveryArithmetic),
     /// A quorum seemed to be back, but too few unsealed validators are alive, so recovery goes on.
     Continued,
     /// The recovery is abandoned, because a quorum that has not sealed continues the chain.
@@ -75,7 +75,7 @@ pub enum Milestone {
         height: Height,
     },
     /// The recovery's record was signed.
-    RecordSigned(Staging),
+    RecordSigned(StagingProgress),
     /// The operator authorised this registry to take over.
     TakeOverGranted {
         /// Number of validators that respond.
@@ -103,7 +103,7 @@ pub enum Milestone {
     },
 }
 
-impl fmt::Display for Milestone {
+impl fmt::Display for RecoveryMilestone {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::RecordAdopted { epoch } => write!(
@@ -116,7 +116,7 @@ impl fmt::Display for Milestone {
                     "epoch {epoch} is in force: validators that sealed an earlier epoch are voting again"
                 )
             }
-            Self::Over { epoch } => write!(f, "recovery complete: epoch {epoch} is in force"),
+            Self::Completed { epoch } => write!(f, "recovery complete: epoch {epoch} is in force"),
             Self::BallotOpened { ballot, epoch, why } => {
                 write!(f, "ballot {ballot} for epoch {epoch}: {why}")
             }
@@ -188,7 +188,7 @@ impl fmt::Display for Milestone {
 /// Why a recovery attempt is opened under a new ballot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Opening {
+pub enum BallotReason {
     /// Too few validators are alive.
     QuorumLost,
     /// The registry was restarted during a recovery.
@@ -203,7 +203,7 @@ pub enum Opening {
     MemberRevoked,
 }
 
-impl fmt::Display for Opening {
+impl fmt::Display for BallotReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::QuorumLost => "quorum lost; querying the survivors",
@@ -223,7 +223,7 @@ impl fmt::Display for Opening {
 /// The numbers that justify a recovery: the survivors overlap with every quorum of the old epoch,
 /// and enough of the new validators can vote.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Arithmetic {
+pub struct RecoveryArithmetic {
     /// The epoch to be replaced.
     pub epoch: Epoch,
     /// Number of validators in that epoch.
@@ -234,7 +234,7 @@ pub struct Arithmetic {
     pub survivors: usize,
     /// Every quorum of that epoch contains at least this many survivors.
     #[serde(rename = "shared")]
-    pub shared: i64,
+    pub min_quorum_overlap: i64,
     /// How many of the survivors may lie without making the recovery unsafe.
     pub margin: i64,
     /// Size of the new validator set.
@@ -245,14 +245,14 @@ pub struct Arithmetic {
     pub new_quorum: usize,
 }
 
-impl fmt::Display for Arithmetic {
+impl fmt::Display for RecoveryArithmetic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             epoch,
             validators,
             quorum,
             survivors,
-            shared: _,
+            min_quorum_overlap: _,
             margin,
             new_validators,
             new_voting,
@@ -269,7 +269,7 @@ impl fmt::Display for Arithmetic {
 
 /// How many nodes have staged a recovery's draft on their disks, and how many must.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Staging {
+pub struct StagingProgress {
     /// Epoch of the draft.
     pub epoch: Epoch,
     /// Size of the new validator set.
@@ -284,14 +284,14 @@ pub struct Staging {
     pub old_needed: usize,
 }
 
-impl Staging {
+impl StagingProgress {
     /// Returns whether enough nodes have staged the draft for the registry to sign it.
     pub(crate) fn is_enough(&self) -> bool {
         self.new_staged >= self.new_needed && self.old_staged >= self.old_needed
     }
 }
 
-impl fmt::Display for Staging {
+impl fmt::Display for StagingProgress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             epoch,

@@ -6,7 +6,7 @@ use axolotl_common::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{disks::Growth, rights::Standing};
+use super::{disks::DiskGrowth, rights::SeatApproval};
 use crate::Now;
 
 /// The proof that a validator has signed two conflicting messages.
@@ -69,7 +69,7 @@ impl NodeRecord {
             superseded_by: None,
             // Assume an instance with the same label. The node's registration corrects this.
             instance: Some(member.node_id.clone()),
-            standing: Standing::Undecided,
+            approval: SeatApproval::Undecided,
             leaving: None,
             requested_label: None,
             needs_endorsement: false,
@@ -169,13 +169,13 @@ pub struct NodeRecord {
     pub instance: Option<NodeId>,
     /// The operator's decision on whether the node may become a validator.
     #[serde(default, rename = "standing")]
-    pub standing: Standing,
+    pub approval: SeatApproval,
     /// Whether the node was admitted by an owner's endorsement rather than by a token.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_endorsement: bool,
     /// Set when the operator drains or deletes the node.
     #[serde(default)]
-    pub leaving: Option<Leaving>,
+    pub leaving: Option<DepartureKind>,
     /// The label that the node first asked for, if an earlier key already had it. That happens when
     /// a machine is rebuilt or a key is rotated. Having asked for a label confers no right.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -194,13 +194,13 @@ pub struct NodeRecord {
     /// The recent growth of the node's disk. It is stored because a registry that has just started
     /// has no measurements of its own.
     #[serde(default)]
-    pub growth: Option<Growth>,
+    pub growth: Option<DiskGrowth>,
 }
 
 /// The two ways in which an operator takes a node out of the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Leaving {
+pub enum DepartureKind {
     /// The node is stopped, and its data is kept.
     Drain,
     /// The node is stopped. If a registry created it, its record and its data are deleted. The
@@ -211,7 +211,7 @@ pub enum Leaving {
 /// The last replacement of a running validator whose votes did not reach the others. It is stored
 /// to limit how often that is done, and to notice when the successor has the same problem.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Swap {
+pub struct LostVotesSwap {
     /// Key of the replaced validator.
     pub replaced: PublicKey,
     /// How often the replaced validator's data directory had been started by then.

@@ -6,7 +6,7 @@ use axolotl_common::{
 };
 use serde::Serialize;
 
-use super::{refusal::CallRefusal, text::names};
+use super::{refusal::CallRefusal, text::join_labels};
 
 /// Why a call about the owners is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
@@ -43,7 +43,7 @@ pub enum OwnerRefusal {
     /// Some validators run a release that does not support owners, or the charter.
     #[error(
         "{} must first be upgraded to a release that supports this change of the owners",
-        names(nodes, ", ")
+        join_labels(nodes, ", ")
     )]
     Unsupported {
         /// The validators.

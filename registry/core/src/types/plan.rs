@@ -12,8 +12,8 @@ use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
 use super::{
-    policy::{Declaration, Policy},
-    reason::{Fence, Reason, Removal},
+    policy::{AlertPolicy, ConditionDeclaration},
+    reason::{Fence, NodeStateReason, RemovalReason},
 };
 use crate::{
     Now,
@@ -24,7 +24,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum Need {
+pub enum SpawnReason {
     /// The node is needed to form the genesis.
     Genesis,
     /// The quorum was lost during a change of the validator set. The recovery must continue from
@@ -37,7 +37,7 @@ pub enum Need {
         /// The validator.
         node: NodeId,
         /// Reason for the validator's state.
-        why: Reason,
+        why: NodeStateReason,
     },
     /// The node replaces a validator that leaves.
     Leaving {
@@ -47,7 +47,7 @@ pub enum Need {
     /// There are fewer validators than desired.
     #[serde(rename = "more")]
     #[strum(serialize = "more")]
-    More {
+    ScaleUp {
         /// Current number of validators.
         have: usize,
         /// Desired number of validators.
@@ -69,7 +69,7 @@ pub enum Need {
     },
 }
 
-impl fmt::Display for Need {
+impl fmt::Display for SpawnReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::LockedRecord => f.write_str("quorum was lost during a validator set change; the recovery needs one more validator"),
@@ -77,7 +77,7 @@ impl fmt::Display for Need {
             Self::Genesis => f.write_str("required for the genesis"),
             Self::Failed { node, why } => write!(f, "replaces {node}: {why}"),
             Self::Leaving { node } => write!(f, "replaces {node}, which is leaving"),
-            Self::More { have, wanted } => write!(f, "{have} of {wanted} desired validators"),
+            Self::ScaleUp { have, wanted } => write!(f, "{have} of {wanted} desired validators"),
             Self::Spares { have, wanted } => write!(f, "{have} of {wanted} desired spares"),
             Self::Observers { have, wanted } => write!(f, "{have} of {wanted} desired observers"),
         }
@@ -160,7 +160,7 @@ pub enum SeatChange {
 
 impl SeatChange {
     /// Returns the kind of the record if it changes forks or parameters, and otherwise `None`.
-    pub(crate) fn rules(&self) -> Option<RecordKind> {
+    pub(crate) fn rule_change_kind(&self) -> Option<RecordKind> {
         match self {
             Self::Fork { change } => Some(RecordKind::Fork(*change)),
             Self::Params { change } => Some(RecordKind::Params(change.clone())),
@@ -208,12 +208,12 @@ impl fmt::Display for SeatChange {
 )]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum QuorumLack {
+pub enum QuorumShortfall {
     /// The new validator set would have no live quorum.
     #[error("{living} of the {n} new validators would be voting (quorum {quorum})")]
     #[serde(rename = "next")]
     #[strum(serialize = "next")]
-    Next {
+    NewSet {
         /// New validators that would vote.
         living: usize,
         /// Size of the new validator set.
@@ -237,7 +237,7 @@ pub enum QuorumLack {
     )]
     #[serde(rename = "present")]
     #[strum(serialize = "present")]
-    Present {
+    RecentlyVoting {
         /// Validators that vote, according to recent reports.
         voting: usize,
         /// Size of the validator set.
@@ -273,7 +273,7 @@ pub enum QuorumLack {
     )]
     #[serde(rename = "floor")]
     #[strum(serialize = "floor")]
-    Floor {
+    BelowMinNodes {
         /// Validators that would be left.
         left: usize,
         /// Fewest validators allowed.
@@ -283,7 +283,7 @@ pub enum QuorumLack {
 
 /// An action that the reconciler is to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Action {
+pub enum PlanAction {
     /// Start this node.
     Start(NodeId),
     /// Stop this node, and wait for its exit before the next action.
@@ -291,14 +291,14 @@ pub enum Action {
     /// Create and start a new node, with the next free number.
     Spawn {
         /// Why the node is added.
-        why: Need,
+        why: SpawnReason,
     },
     /// Stop and remove a node that a registry created. Its data stays on disk.
     Remove {
         /// Label of the node.
         label: NodeId,
         /// Why the node is removed.
-        why: Removal,
+        why: RemovalReason,
     },
     /// Destroy the key in the data of a removed node.
     DestroyKey(NodeId),
@@ -323,7 +323,7 @@ pub enum Action {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum Waiting {
+pub enum PlanWaitReason {
     /// A node will be restarted after its back-off.
     BackOff {
         /// Label of the node.
@@ -334,14 +334,14 @@ pub enum Waiting {
         /// Label of the node.
         node: NodeId,
         /// Reason for the validator's state.
-        why: Reason,
+        why: NodeStateReason,
     },
     /// A validator is to be replaced.
     Replacement {
         /// Label of the node.
         node: NodeId,
         /// Reason for the validator's state.
-        why: Reason,
+        why: NodeStateReason,
     },
     /// A validator leaves by the operator's decision.
     Departure {
@@ -361,14 +361,14 @@ pub enum Waiting {
         /// Label of the node.
         node: NodeId,
         /// Progress of the node.
-        why: Reason,
+        why: NodeStateReason,
     },
     /// A spare cannot replace a validator yet.
     SpareNotReady {
         /// Label of the node.
         node: NodeId,
         /// Progress of the node.
-        why: Reason,
+        why: NodeStateReason,
     },
     /// Further spares would leave too little space on the disk that the nodes share.
     SpareSpace {
@@ -383,7 +383,7 @@ pub enum Waiting {
     /// More nodes are needed, and an operator must start them, because this registry starts none.
     #[serde(rename = "others")]
     #[strum(serialize = "others")]
-    Others {
+    UnmanagedNodesNeeded {
         /// Number of missing nodes.
         missing: usize,
     },
@@ -399,7 +399,7 @@ pub enum Waiting {
     /// More nodes are needed, but the limit on live nodes is reached.
     #[serde(rename = "room")]
     #[strum(serialize = "room")]
-    Room {
+    NodeLimit {
         /// Number of missing nodes.
         missing: usize,
         /// Number of live nodes.
@@ -425,7 +425,7 @@ pub enum Waiting {
     /// replaced first.
     #[serde(rename = "gone_first")]
     #[strum(serialize = "gone_first")]
-    GoneFirst {
+    FailedValidatorFirst {
         /// Label of the validator whose votes are lost.
         node: NodeId,
         /// Label of the failed validator.
@@ -443,12 +443,12 @@ pub enum Waiting {
     /// replacement would not help, so an operator has to act.
     #[serde(rename = "same_symptom")]
     #[strum(serialize = "same_symptom")]
-    SameSymptom {
+    SuccessorVotesLost {
         /// Label of the node.
         node: NodeId,
     },
     /// A lost quorum is being recovered.
-    Recovery(Recovering),
+    Recovery(RecoveryProgress),
     /// A record is signed, and no block carries it yet.
     Record {
         /// Epoch of the record.
@@ -459,12 +459,12 @@ pub enum Waiting {
         /// The change.
         change: SeatChange,
         /// Which quorum is lacking, with the numbers.
-        lack: QuorumLack,
+        lack: QuorumShortfall,
     },
     /// More validators are desired, but the set does not grow while a validator is down.
     #[serde(rename = "raise")]
     #[strum(serialize = "raise")]
-    Raise {
+    ScaleUpDeferred {
         /// Current number of validators.
         have: usize,
         /// Desired number of validators.
@@ -482,7 +482,7 @@ pub enum Waiting {
 
 /// Progress of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Recovering {
+pub struct RecoveryProgress {
     /// The phase that the recovery has reached.
     pub phase: RecoveryPhase,
     /// Current action, or what the recovery waits for.
@@ -490,13 +490,13 @@ pub struct Recovering {
     /// If survivors are locked on a block with a planned record, the validators in that record. The
     /// recovery must fill their seats.
     #[serde(skip)]
-    pub locked: Vec<PublicKey>,
+    pub locked_record_members: Vec<PublicKey>,
 }
 
-impl Waiting {
+impl PlanWaitReason {
     /// Returns whether the wait most likely ends by itself. The status shows such a reason, but no
     /// event is emitted for it.
-    pub fn is_passing(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         match self {
             Self::Validator { .. }
             | Self::Confirmation { .. }
@@ -509,17 +509,20 @@ impl Waiting {
 
     /// Returns whether the wait ends only if a person acts.
     pub fn is_alert(&self) -> bool {
-        matches!(self, Self::SameSymptom { .. } | Self::SeatWaits { .. })
+        matches!(
+            self,
+            Self::SuccessorVotesLost { .. } | Self::SeatWaits { .. }
+        )
     }
 
     /// Returns the alerting policy of each reason that needs a person, with an example of it for
     /// the documentation.
-    pub fn declarations() -> Vec<Declaration> {
-        let blocked = Policy::critical("AxolotlHealingBlocked");
+    pub fn declarations() -> Vec<ConditionDeclaration> {
+        let blocked = AlertPolicy::critical("AxolotlHealingBlocked");
         let node = NodeId::numbered;
         vec![
-            blocked.of(&Self::SameSymptom { node: node(5) }),
-            blocked.of(&Self::SeatWaits {
+            blocked.declare(&Self::SuccessorVotesLost { node: node(5) }),
+            blocked.declare(&Self::SeatWaits {
                 node: node(2),
                 owner: "acme".parse().expect("a valid name"),
             }),
@@ -539,7 +542,7 @@ impl Waiting {
     }
 }
 
-impl fmt::Display for Waiting {
+impl fmt::Display for PlanWaitReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Fenced(fence) => fence.fmt(f),
@@ -568,7 +571,7 @@ impl fmt::Display for Waiting {
                 f,
                 "{node} has caught up and is waiting for approval: axolotl nodes approve {node}"
             ),
-            Self::Others { missing } => write!(
+            Self::UnmanagedNodesNeeded { missing } => write!(
                 f,
                 "{missing} more {} needed; start any node or machine that is down, or add one",
                 if *missing == 1 { "node is" } else { "nodes are" }
@@ -581,7 +584,7 @@ impl fmt::Display for Waiting {
             Self::SpawnPause => f.write_str(
                 "the most recently added nodes never joined; backing off before adding another",
             ),
-            Self::Room {
+            Self::NodeLimit {
                 missing,
                 living,
                 most,
@@ -597,7 +600,7 @@ impl fmt::Display for Waiting {
                 "no node is created until enough validators have contacted this registry ({have} of {needed}): it may be \
                  running on a copy of the store while they use another registry"
             ),
-            Self::GoneFirst { node, gone } => write!(
+            Self::FailedValidatorFirst { node, gone } => write!(
                 f,
                 "votes from {node} do not reach the other validators; replacing {gone} first"
             ),
@@ -606,7 +609,7 @@ impl fmt::Display for Waiting {
                 "votes from {node} do not reach the other validators; another validator was recently replaced for the same \
                  reason, next replacement in {minutes} min"
             ),
-            Self::SameSymptom { node } => write!(
+            Self::SuccessorVotesLost { node } => write!(
                 f,
                 "votes from {node} do not reach the other validators, nor did those of the validator it replaced: the nodes \
                  are not the cause, so no more are replaced; check the network and the machines between {node} and the other \
@@ -617,7 +620,7 @@ impl fmt::Display for Waiting {
                 write!(f, "epoch {epoch} is signed and waiting for inclusion in a block")
             }
             Self::Quorum { change, lack } => write!(f, "change deferred ({change}): {lack}"),
-            Self::Raise { have, wanted } => write!(
+            Self::ScaleUpDeferred { have, wanted } => write!(
                 f,
                 "{have} of {wanted} desired validators: scaling up resumes once no validator is down"
             ),
@@ -629,22 +632,22 @@ impl fmt::Display for Waiting {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     /// Actions, to be performed in this order.
-    pub actions: Vec<Action>,
+    pub actions: Vec<PlanAction>,
     /// Work in progress, and reasons for waiting.
-    pub waiting: Vec<Waiting>,
+    pub waiting: Vec<PlanWaitReason>,
     /// When to plan again, even if nothing happens until then.
-    pub next: Option<Now>,
+    pub replan_at: Option<Now>,
 }
 
 impl Plan {
     /// Returns the reasons for waiting as `GET /status` lists them, with the transient ones last.
     /// Those that need a person are left out: [`Self::alerts`] returns them.
-    pub fn shown(&self) -> Vec<Notice> {
-        let (transient, lasting): (Vec<&Waiting>, Vec<&Waiting>) = self
+    pub fn status_notices(&self) -> Vec<Notice> {
+        let (transient, lasting): (Vec<&PlanWaitReason>, Vec<&PlanWaitReason>) = self
             .waiting
             .iter()
             .filter(|reason| !reason.is_alert())
-            .partition(|reason| reason.is_passing());
+            .partition(|reason| reason.is_transient());
 
         lasting
             .into_iter()
@@ -662,14 +665,14 @@ impl Plan {
     }
 
     /// Returns whether the plan has an epoch record signed.
-    pub(crate) fn proposes(&self) -> bool {
+    pub(crate) fn proposes_record(&self) -> bool {
         self.actions
             .iter()
-            .any(|action| matches!(action, Action::Propose { .. }))
+            .any(|action| matches!(action, PlanAction::Propose { .. }))
     }
 
     /// Requests a new plan no later than `deadline`.
-    pub(crate) fn look_at(&mut self, deadline: Now) {
-        self.next = Some(self.next.map_or(deadline, |next| next.min(deadline)));
+    pub(crate) fn replan_by(&mut self, deadline: Now) {
+        self.replan_at = Some(self.replan_at.map_or(deadline, |next| next.min(deadline)));
     }
 }

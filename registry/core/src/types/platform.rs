@@ -20,7 +20,7 @@ pub enum Platform {
 
 impl Platform {
     /// Returns advice on how to restore the chain from its disks and its backup.
-    pub(crate) fn restore(self) -> &'static str {
+    pub(crate) fn restore_advice(self) -> &'static str {
         match self {
             Self::Processes => "run `axolotl restore --dry-run`",
             Self::Docker => "run `axolotl restore --docker --dry-run`",
@@ -30,7 +30,7 @@ impl Platform {
     }
 
     /// Returns advice on how to delete a chain.
-    pub(crate) fn wipe(self) -> &'static str {
+    pub(crate) fn wipe_advice(self) -> &'static str {
         match self {
             Self::Processes => {
                 "run `axolotl down --wipe` (in a checkout: `./scripts/stop-auto-scaling.sh --wipe`)"
@@ -47,7 +47,7 @@ impl Platform {
     }
 
     /// Returns advice on how to restart nodes so that the registry does not replace them.
-    pub(crate) fn restart(self) -> &'static str {
+    pub(crate) fn restart_advice(self) -> &'static str {
         match self {
             Self::Processes => "with SIGKILL, or restart the chain with `axolotl down` and `up`",
             Self::Docker => {
@@ -59,7 +59,7 @@ impl Platform {
     }
 
     /// Returns advice on how to start a stopped node.
-    pub(crate) fn start(self) -> &'static str {
+    pub(crate) fn start_advice(self) -> &'static str {
         match self {
             Self::Processes | Self::Docker => {
                 "`axolotl nodes start NODE`, or on their own machines"

@@ -12,23 +12,23 @@ const DEFAULT_DELAY_S: u64 = 20;
 
 /// How a condition is reported: its severity, its alert, and the status checks that it fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Policy {
+pub struct AlertPolicy {
     /// How urgently the condition needs a person.
     pub severity: Severity,
     /// How long the condition must last before it alerts, in seconds.
     pub delay_s: u64,
     /// The least strict mode of `axolotl status --check` that the condition fails.
-    pub fails: Option<CheckLevel>,
+    pub failing_check: Option<CheckLevel>,
     /// The name of the Prometheus alert, which is also the title of its section in the runbooks.
     pub alert: Option<&'static str>,
 }
 
-impl Policy {
+impl AlertPolicy {
     /// The policy for a condition that an operator has chosen, or only needs to know about.
     pub(crate) const INFO: Self = Self {
         severity: Severity::Info,
         delay_s: DEFAULT_DELAY_S,
-        fails: None,
+        failing_check: None,
         alert: None,
     };
 
@@ -50,14 +50,14 @@ impl Policy {
     }
 
     /// Makes the condition alert only after it has lasted for `delay_s` seconds.
-    pub(crate) const fn after(self, delay_s: u64) -> Self {
+    pub(crate) const fn with_delay_s(self, delay_s: u64) -> Self {
         Self { delay_s, ..self }
     }
 
     /// Makes the condition fail both the ordinary and the strict status check.
     pub(crate) const fn fails_check(self) -> Self {
         Self {
-            fails: Some(CheckLevel::Check),
+            failing_check: Some(CheckLevel::Check),
             ..self
         }
     }
@@ -65,14 +65,14 @@ impl Policy {
     /// Makes the condition fail only the strict status check.
     pub(crate) const fn fails_strict(self) -> Self {
         Self {
-            fails: Some(CheckLevel::Strict),
+            failing_check: Some(CheckLevel::Strict),
             ..self
         }
     }
 
     /// Declares this policy for the code of `sample`.
-    pub(crate) fn of(self, sample: &impl Coded) -> Declaration {
-        Declaration {
+    pub(crate) fn declare(self, sample: &impl Coded) -> ConditionDeclaration {
+        ConditionDeclaration {
             sample: sample.into(),
             policy: self,
         }
@@ -81,9 +81,9 @@ impl Policy {
 
 /// An entry in the [catalogue of conditions](crate::features::health::conditions).
 #[derive(Clone, Debug)]
-pub struct Declaration {
+pub struct ConditionDeclaration {
     /// The condition's code, with example data and text for the reference documentation.
     pub sample: Notice,
     /// How the condition is reported.
-    pub policy: Policy,
+    pub policy: AlertPolicy,
 }

@@ -13,14 +13,14 @@ pub const UNKNOWN_BURST: f64 = 200.0;
 
 /// A token bucket, in which each request costs one token.
 #[derive(Clone, Debug)]
-pub struct Bucket {
+pub struct TokenBucket {
     refill_per_second: f64,
     capacity: f64,
     tokens: f64,
     refilled_at: Now,
 }
 
-impl Bucket {
+impl TokenBucket {
     /// Returns a full bucket that holds `burst` tokens and regains `per_second`.
     pub fn new(per_second: f64, burst: f64) -> Self {
         Self {
@@ -32,12 +32,12 @@ impl Bucket {
     }
 
     /// Returns a full bucket with the limits for a known key.
-    pub fn of_key() -> Self {
+    pub fn for_known_key() -> Self {
         Self::new(REQUESTS_PER_SECOND, REQUEST_BURST)
     }
 
     /// Takes a token if one is available, and returns whether the request is allowed.
-    pub fn take(&mut self, now: Now) -> bool {
+    pub fn try_take(&mut self, now: Now) -> bool {
         let elapsed = now.saturating_sub(self.refilled_at);
         let refill = elapsed.as_secs_f64() * self.refill_per_second;
         self.tokens = (self.tokens + refill).min(self.capacity);
@@ -58,14 +58,14 @@ mod tests {
 
     #[test]
     fn a_token_bucket_allows_a_burst_and_then_refills_at_its_rate() {
-        let mut bucket = Bucket::new(2.0, 3.0);
+        let mut bucket = TokenBucket::new(2.0, 3.0);
         let at = Now::from_secs(9);
-        let taken = (0..10).filter(|_| bucket.take(at)).count();
+        let taken = (0..10).filter(|_| bucket.try_take(at)).count();
         assert_eq!(taken, 3);
-        assert!(!bucket.take(at + Now::from_millis(400)));
-        assert!(bucket.take(at + Now::from_millis(600)));
+        assert!(!bucket.try_take(at + Now::from_millis(400)));
+        assert!(bucket.try_take(at + Now::from_millis(600)));
         assert!(
-            !bucket.take(Now::ZERO),
+            !bucket.try_take(Now::ZERO),
             "time that runs backwards gives nothing"
         );
     }

@@ -10,32 +10,32 @@ use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 
 use super::{
-    instance::{Crash, EndCause},
+    instance::{CrashCause, EndCause},
     platform::Platform,
-    policy::{Declaration, Policy},
-    text::names,
+    policy::{AlertPolicy, ConditionDeclaration},
+    text::join_labels,
 };
 
 /// How a node was stopped on purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Stop {
+pub enum DeliberateStop {
     /// A person stopped the node.
     ByHand,
     /// A person stopped the node while no registry was running.
     #[serde(rename = "while_away")]
-    WhileAway,
+    WhileRegistryDown,
     /// A person removed the node's container.
     Removed,
     /// The operator drained the node.
     Drained,
 }
 
-impl fmt::Display for Stop {
+impl fmt::Display for DeliberateStop {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::ByHand => "stopped manually",
-            Self::WhileAway => "stopped manually while the registry was down",
+            Self::WhileRegistryDown => "stopped manually while the registry was down",
             Self::Removed => "removed manually",
             Self::Drained => "drained by the operator",
         })
@@ -45,13 +45,13 @@ impl fmt::Display for Stop {
 /// Why a node is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Removal {
+pub enum RemovalReason {
     /// There are enough other nodes.
     Surplus,
     /// The operator deleted the node.
     Deleted,
     /// The node does not vote, and was stopped.
-    Stopped(Stop),
+    Stopped(DeliberateStop),
     /// The node runs without voting or reporting.
     Silent,
     /// The node's volume cannot be trusted to vote.
@@ -66,7 +66,7 @@ pub enum Removal {
     Stalled,
 }
 
-impl fmt::Display for Removal {
+impl fmt::Display for RemovalReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Surplus => f.write_str("no longer needed"),
@@ -86,7 +86,7 @@ impl fmt::Display for Removal {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum Reason {
+pub enum NodeStateReason {
     /// Another key has taken the node's label.
     KeyReplaced {
         /// Label of the other key.
@@ -105,7 +105,7 @@ pub enum Reason {
     /// The node has sent no heartbeat since the registry started, which was too recently to judge.
     #[serde(rename = "not_heard_yet")]
     #[strum(serialize = "not_heard_yet")]
-    NotHeardYet,
+    NotSeenSinceStart,
     /// The node's heartbeats have stopped.
     Silent {
         /// Age of the last heartbeat in whole seconds; `None` if there was none since the node was
@@ -116,7 +116,7 @@ pub enum Reason {
     /// that plans with this reason do not differ from one second to the next.
     #[serde(rename = "silent")]
     #[strum(serialize = "silent")]
-    Unheard,
+    HeartbeatOverdue,
     /// The node's heartbeats have stopped, but its peers still reach it.
     ReachedByPeers {
         /// Age of the last heartbeat, as in [`Self::Silent`].
@@ -125,7 +125,7 @@ pub enum Reason {
     /// A person stopped the node.
     Stopped {
         /// How the node was stopped.
-        how: Stop,
+        how: DeliberateStop,
     },
     /// The registry stopped the node.
     StoppedByRegistry,
@@ -136,7 +136,7 @@ pub enum Reason {
     /// The process ended, or could not be started.
     Exited {
         /// The runtime's observation.
-        how: Crash,
+        how: CrashCause,
         /// Crashes in a row.
         crashes: u32,
     },
@@ -176,7 +176,7 @@ pub enum Reason {
     DataLost,
 }
 
-impl Reason {
+impl NodeStateReason {
     /// Returns the reason for a node that is down, given why its instance ended and how often it
     /// has crashed in a row.
     pub(crate) fn of_end(end: &EndCause, crashes: u32) -> Self {
@@ -198,7 +198,7 @@ fn write_heartbeat_age(f: &mut fmt::Formatter<'_>, seconds: Option<u64>) -> fmt:
     }
 }
 
-impl fmt::Display for Reason {
+impl fmt::Display for NodeStateReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::DataLost => f.write_str("its data directory has vanished"),
@@ -208,9 +208,9 @@ impl fmt::Display for Reason {
             Self::Unregistered => f.write_str("not registered with this registry"),
             Self::NotRegisteredYet => f.write_str("started, not registered yet"),
             Self::NoHeartbeatYet => f.write_str("registered, no heartbeat yet"),
-            Self::NotHeardYet => f.write_str("no heartbeat since the registry started"),
+            Self::NotSeenSinceStart => f.write_str("no heartbeat since the registry started"),
             Self::Silent { seconds } => write_heartbeat_age(f, *seconds),
-            Self::Unheard => f.write_str("no heartbeat"),
+            Self::HeartbeatOverdue => f.write_str("no heartbeat"),
             Self::ReachedByPeers { seconds } => {
                 write_heartbeat_age(f, *seconds)?;
                 f.write_str(", but reachable by its peers")
@@ -308,39 +308,39 @@ pub enum Fence {
 
 impl Fence {
     /// Returns the alerting policy of each fence, with an example of it for the documentation.
-    pub fn declarations(platform: Platform) -> Vec<Declaration> {
-        let fenced = Policy::critical("AxolotlRegistryFenced");
-        let blocked = Policy::critical("AxolotlHealingBlocked");
+    pub fn declarations(platform: Platform) -> Vec<ConditionDeclaration> {
+        let fenced = AlertPolicy::critical("AxolotlRegistryFenced");
+        let blocked = AlertPolicy::critical("AxolotlHealingBlocked");
         let node = NodeId::numbered;
         let epoch = Epoch(4);
 
         vec![
-            fenced.of(&Self::ForeignGenesis {
+            fenced.declare(&Self::ForeignGenesis {
                 genesis: Hash([7; 32]),
                 platform,
             }),
-            fenced.of(&Self::OldStore { reported: epoch }),
-            fenced.of(&Self::Refused {
+            fenced.declare(&Self::OldStore { reported: epoch }),
+            fenced.declare(&Self::Refused {
                 by: vec![(node(1), 7), (node(2), 7)],
             }),
-            fenced.of(&Self::CutOff),
-            fenced.of(&Self::OldCopy {
+            fenced.declare(&Self::CutOff),
+            fenced.declare(&Self::OldCopy {
                 epoch,
                 timeline: Some(epoch),
                 platform,
             }),
-            fenced.of(&Self::Forked {
+            fenced.declare(&Self::Forked {
                 height: Height(25),
                 platform,
             }),
-            blocked.of(&Self::NoLease),
+            blocked.declare(&Self::NoLease),
             // Delay this alert, because a restore does the takeover itself once its nodes run.
-            blocked.after(300).of(&Self::TakeOverNeeded),
-            Policy::critical("AxolotlOrphanedData").of(&Self::OrphanedData {
+            blocked.with_delay_s(300).declare(&Self::TakeOverNeeded),
+            AlertPolicy::critical("AxolotlOrphanedData").declare(&Self::OrphanedData {
                 nodes: vec![node(5), node(6)],
                 platform,
             }),
-            Policy::INFO.of(&Self::ShuttingDown),
+            AlertPolicy::INFO.declare(&Self::ShuttingDown),
         ]
     }
 
@@ -358,27 +358,27 @@ impl fmt::Display for Fence {
                 "the registry's store is empty, but data of an existing chain was found ({}), so no genesis is formed; stop \
                  the registry and run `axolotl registry restore` or `axolotl registry adopt`. To delete that chain and form a \
                  new one, {}",
-                names(nodes, ", "),
-                platform.wipe()
+                join_labels(nodes, ", "),
+                platform.wipe_advice()
             ),
             Self::OldCopy { epoch, timeline: None, platform } => write!(
                 f,
                 "this site is an old copy: its archive has reached epoch {epoch}. Healing and archiving are off, and starting \
                  validators do not vote. Bring back the newer disks, or stop the site and {}",
-                platform.restore()
+                platform.restore_advice()
             ),
             Self::OldCopy { timeline: Some(timeline), platform, .. } => write!(
                 f,
                 "the archive has the later timeline {timeline}, so the chain was restored elsewhere. Healing and archiving are \
                  off, and starting validators do not vote. Stop this site; to bring it up to date, {}. If that timeline was a \
                  rehearsal, stop that instead and run `axolotl backup disown --timeline {timeline}`",
-                platform.restore()
+                platform.restore_advice()
             ),
             Self::Forked { height, platform } => write!(
                 f,
                 "the chain has forked: the nodes and the archive have different blocks at height {height}, as after a snapshot \
                  was reverted. Healing and archiving are off. Keep all disks, stop the site and {}",
-                platform.restore()
+                platform.restore_advice()
             ),
             Self::TakeOverNeeded => f.write_str(
                 "this store was restored or adopted: nodes are started, but none is replaced or deleted; once the old \
@@ -389,7 +389,7 @@ impl fmt::Display for Fence {
                 "a chain with genesis {genesis} exists, but this registry's store is empty: restore the store, or adopt the \
                  chain (axolotl registry adopt --help); no second genesis will be formed. To delete that chain and form a new \
                  one, {}",
-                platform.wipe()
+                platform.wipe_advice()
             ),
             Self::OldStore { reported } => write!(
                 f,

@@ -30,15 +30,15 @@ pub struct RecoveryIntent {
     pub epoch: Epoch,
     /// Whether validators were ordered to seal, so that some of them may have sealed.
     #[serde(rename = "sealing")]
-    pub sealing: bool,
+    pub has_ordered_seal: bool,
     /// Whether a quorum seems to be back, so that the validators are being asked whether they have
     /// sealed. If a quorum has not, the attempt is abandoned.
     #[serde(rename = "asking")]
-    pub asking: bool,
+    pub is_counting_unsealed: bool,
     /// Whether the operator trusts the survivors, although they are fewer than `RECOVERY_TRUST`
     /// requires.
     #[serde(rename = "consent")]
-    pub consent: bool,
+    pub trusts_survivors: bool,
     /// Whether the operator accepts that final blocks may be lost.
     pub forced: bool,
     /// Whether this is a takeover. A draft that was staged for an earlier registry is then used
@@ -80,7 +80,7 @@ pub struct BallotState {
     /// The epoch up to which validators may have sealed for an attempt that was then abandoned.
     /// They can vote again only once a higher epoch is in force.
     #[serde(rename = "heal_above")]
-    pub heal_above: Option<Epoch>,
+    pub abandoned_seal_epoch: Option<Epoch>,
     /// Approvals of a data loss by the holders of offline keys. They go into the recovery's record.
     #[serde(default)]
     pub approvals: Vec<Approval>,
@@ -105,7 +105,7 @@ impl BallotState {
     }
 
     /// Records a ballot, unless a higher one of the same registry start is known.
-    pub fn note(&mut self, ballot: Ballot) {
+    pub fn record_ballot(&mut self, ballot: Ballot) {
         let of_same_start = self
             .ballots
             .iter_mut()
@@ -117,7 +117,7 @@ impl BallotState {
     }
 
     /// Returns the ballot for the next attempt of a registry start.
-    pub fn next(&self, start: RegistryStart) -> Ballot {
+    pub fn next_ballot(&self, start: RegistryStart) -> Ballot {
         let last_attempt = self
             .highest_ballot_of(start)
             .map_or(0, |ballot| ballot.attempt);
@@ -135,21 +135,21 @@ impl BallotState {
     }
 
     /// Returns a copy in which `intent` is the attempt in progress, and its ballot is recorded.
-    pub fn with(&self, intent: RecoveryIntent) -> Self {
+    pub fn with_intent(&self, intent: RecoveryIntent) -> Self {
         let mut state = self.clone();
-        state.note(intent.ballot);
+        state.record_ballot(intent.ballot);
         state.intent = Some(intent);
         state
     }
 
     /// Returns a copy without the ballots of a registry start, and without the attempt in progress
     /// if that start opened it.
-    pub fn without(&self, start: RegistryStart) -> Self {
+    pub fn without_start(&self, start: RegistryStart) -> Self {
         let has_open_attempt = self
             .intent
             .is_some_and(|intent| intent.ballot.start == start);
         let mut state = if has_open_attempt {
-            self.closed()
+            self.without_intent()
         } else {
             self.clone()
         };
@@ -158,7 +158,7 @@ impl BallotState {
     }
 
     /// Returns a copy without the attempt in progress, and without the approvals for it.
-    pub fn closed(&self) -> Self {
+    pub fn without_intent(&self) -> Self {
         Self {
             intent: None,
             approvals: Vec::new(),
@@ -173,7 +173,7 @@ pub struct DurableRecoveryState {
     /// All registry starts on this store, oldest first. The last one is this process.
     pub starts: Vec<RegistryStart>,
     /// The recovery in progress and the ballots so far.
-    pub ledger: BallotState,
+    pub ballot_state: BallotState,
     /// The last statement of each sealed validator. It stays usable even if its author is lost.
     pub statements: BTreeMap<PublicKey, SignedStatement>,
 }

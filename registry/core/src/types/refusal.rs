@@ -9,7 +9,7 @@ use axolotl_common::{
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
-use super::{owner_refusal::OwnerRefusal, reason::Fence, rights::MAX_TOKENS, text::names};
+use super::{owner_refusal::OwnerRefusal, reason::Fence, rights::MAX_TOKENS, text::join_labels};
 use crate::{MAX_NODES_KNOWN, features::maintenance::types::MaintenanceRefusal};
 
 /// Why a call of a node or of an operator is refused.
@@ -44,15 +44,15 @@ pub enum CallRefusal {
     },
     /// The label belongs to a key that is down, and another key was started under it.
     #[error(
-        "{node} is down; the node that was started with that label has a new key, and is registered as {now}. Check that it is \
-         yours, and approve {now}"
+        "{node} is down; the node that was started with that label has a new key, and is registered as {new_label}. Check that it is \
+         yours, and approve {new_label}"
     )]
     EarlierKey {
         /// Label of the earlier key.
         node: NodeId,
         /// Label of the new key.
         #[serde(rename = "now")]
-        now: NodeId,
+        new_label: NodeId,
     },
     /// No token has this id.
     #[error("there is no token {id}; `axolotl registry tokens list` shows all tokens")]
@@ -242,7 +242,7 @@ pub enum CallRefusal {
         /// Label of the node.
         label: NodeId,
         /// Which quorum is lacking, with the numbers.
-        lack: crate::types::plan::QuorumLack,
+        lack: crate::types::plan::QuorumShortfall,
     },
     /// Restarting a validator would stop the chain.
     #[error(
@@ -250,7 +250,7 @@ pub enum CallRefusal {
     )]
     UpgradeStopsChain {
         /// How many validators would vote during the restart, and how many must.
-        lack: crate::types::plan::QuorumLack,
+        lack: crate::types::plan::QuorumShortfall,
     },
     /// This registry manages no node.
     #[error("this registry manages no node that could be upgraded")]
@@ -293,7 +293,7 @@ pub enum CallRefusal {
     )]
     #[serde(rename = "fork_between")]
     #[strum(serialize = "fork_between")]
-    ForkBetween {
+    ForkPreventsRollback {
         /// The fork.
         fork: Fork,
         /// Newest fork that the earlier release knows.
@@ -302,7 +302,7 @@ pub enum CallRefusal {
     /// Validators run a release that does not know the fork.
     #[error(
         "{} would stop before {fork}, which their release does not support; upgrade them first",
-        names(.nodes, ", ")
+        join_labels(.nodes, ", ")
     )]
     ForkUnknown {
         /// The fork.
@@ -332,11 +332,11 @@ pub enum CallRefusal {
     )]
     #[serde(rename = "params_between")]
     #[strum(serialize = "params_between")]
-    ParamsBetween,
+    ParamsPreventRollback,
     /// Validators run a release that does not know parameter records.
     #[error(
         "{} would stop at a parameter change, which their release does not support; upgrade them first",
-        names(.nodes, ", ")
+        join_labels(.nodes, ", ")
     )]
     ParamsUnknown {
         /// The validators.
@@ -426,7 +426,7 @@ pub enum RequestFieldFault {
     #[error("cannot be combined with `{other}`; make two calls")]
     #[serde(rename = "beside")]
     #[strum(serialize = "beside")]
-    Beside {
+    ConflictsWith {
         /// The other field.
         other: &'static str,
     },
@@ -497,15 +497,15 @@ pub enum RequestFieldFault {
 pub enum LabelOrigin {
     /// The node was already registered, and keeps its label.
     #[serde(rename = "back")]
-    Back,
+    Unchanged,
     /// The node was already registered, and keeps its label although it requested another one.
     #[serde(rename = "back_as")]
-    BackAs {
+    UnchangedDespiteRequest {
         /// Label of the node.
         label: NodeId,
         /// Requested label.
         #[serde(rename = "wished")]
-        wished: NodeId,
+        requested: NodeId,
     },
     /// The node gets the next free label.
     Assigned {
@@ -514,7 +514,7 @@ pub enum LabelOrigin {
     },
     /// The node gets the label that it requested.
     #[serde(rename = "as_wished")]
-    AsWished {
+    AsRequested {
         /// Label of the node.
         label: NodeId,
     },
@@ -525,7 +525,7 @@ pub enum LabelOrigin {
         label: NodeId,
         /// Requested label.
         #[serde(rename = "wished")]
-        wished: NodeId,
+        requested: NodeId,
     },
     /// The node gets the next free label, because the requested label or its number is taken or
     /// reserved.
@@ -534,31 +534,24 @@ pub enum LabelOrigin {
         label: NodeId,
         /// Requested label.
         #[serde(rename = "wished")]
-        wished: NodeId,
+        requested: NodeId,
     },
 }
 
 impl fmt::Display for LabelOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Back => f.write_str("welcome back"),
-            Self::BackAs {
-                label,
-                wished: requested,
-            } => write!(f, "welcome back as {label}, not {requested}"),
+            Self::Unchanged => f.write_str("welcome back"),
+            Self::UnchangedDespiteRequest { label, requested } => {
+                write!(f, "welcome back as {label}, not {requested}")
+            }
             Self::Assigned { label } => write!(f, "welcome, you are {label}"),
-            Self::AsWished { label } => write!(f, "welcome, {label}"),
-            Self::NewDirectory {
-                label,
-                wished: requested,
-            } => write!(
+            Self::AsRequested { label } => write!(f, "welcome, {label}"),
+            Self::NewDirectory { label, requested } => write!(
                 f,
                 "{requested} belonged to another key; with this data directory you are {label}"
             ),
-            Self::NumberTaken {
-                label,
-                wished: requested,
-            } => {
+            Self::NumberTaken { label, requested } => {
                 write!(f, "{requested} is not available, you are {label}")
             }
         }
@@ -582,7 +575,7 @@ pub enum RecoveryRefusal {
     #[error("specify exactly one of \"accept_data_loss\":true and \"take_over\":true")]
     #[serde(rename = "one_thing")]
     #[strum(serialize = "one_thing")]
-    OneThing,
+    NotExactlyOneDecision,
     /// The genesis is not formed, so there is nothing to recover.
     #[error("there is no chain yet")]
     NoChain,
@@ -620,7 +613,7 @@ pub enum RecoveryRefusal {
     )]
     #[serde(rename = "condition_holds")]
     #[strum(serialize = "condition_holds")]
-    ConditionHolds {
+    RecoveryIsAutomatic {
         /// Validators that can be reached.
         survivors: usize,
         /// Size of the validator set.

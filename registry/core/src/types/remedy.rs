@@ -10,7 +10,7 @@ use strum::{IntoStaticStr, VariantNames};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum Remedy {
+pub enum HaltRemedy {
     /// No node of these zones responds.
     SwitchOn {
         /// The zones.
@@ -32,7 +32,7 @@ pub enum Remedy {
     FreeSpace {
         /// The zone of each such validator, or its label if it has no zone.
         #[serde(rename = "places")]
-        places: Vec<String>,
+        locations: Vec<String>,
     },
     /// Validators report that they are hung.
     CheckDisks {
@@ -53,7 +53,7 @@ pub enum Remedy {
     CheckNetwork,
 }
 
-impl Remedy {
+impl HaltRemedy {
     /// Returns the remedy for validators that do not respond, of which `missing` must return to
     /// restore the quorum.
     ///
@@ -93,7 +93,7 @@ fn join_with_and(names: &[impl ToString]) -> String {
     }
 }
 
-impl fmt::Display for Remedy {
+impl fmt::Display for HaltRemedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::SwitchOn { zones, any } => {
@@ -120,9 +120,9 @@ impl fmt::Display for Remedy {
                 f,
                 "somebody stopped {}; run `axolotl nodes start {}`",
                 join_with_and(nodes),
-                super::text::names(nodes, " ")
+                super::text::join_labels(nodes, " ")
             ),
-            Self::FreeSpace { places: locations } => write!(
+            Self::FreeSpace { locations } => write!(
                 f,
                 "the disk of {} is full; free some space or enlarge it, and keep the nodes' data",
                 join_with_and(locations)
@@ -180,7 +180,7 @@ mod tests {
             let silent = (1..)
                 .zip(zones)
                 .map(|(number, zone)| (NodeId::numbered(number), zone.parse().ok()));
-            let advice = Remedy::for_silent(silent.collect(), missing).to_string();
+            let advice = HaltRemedy::for_silent(silent.collect(), missing).to_string();
             assert!(advice.starts_with(expected), "{advice}");
         }
     }

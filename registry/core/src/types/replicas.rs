@@ -6,27 +6,27 @@ use crate::Now;
 
 /// A member of the etcd cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StoreMember {
+pub struct EtcdMember {
     /// The member's name in etcd, or its URL if it has never started.
     pub name: String,
     /// The URL at which the other members reach this one.
     pub url: String,
     /// Whether the member counts towards etcd's quorum, which a learner does not.
-    pub votes: bool,
+    pub is_voter: bool,
     /// The result of the last probe.
-    pub health: MemberHealth,
+    pub health: EtcdMemberHealth,
 }
 
-impl StoreMember {
+impl EtcdMember {
     /// Returns whether the member is known to be down.
     pub fn is_down(&self) -> bool {
-        matches!(self.health, MemberHealth::Down { .. })
+        matches!(self.health, EtcdMemberHealth::Down { .. })
     }
 }
 
 /// The result of probing a member of etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum MemberHealth {
+pub enum EtcdMemberHealth {
     /// The member responds, and has a leader.
     Up,
     /// The member does not respond, or has no leader.
@@ -45,7 +45,7 @@ pub struct ControlPlane {
     /// The replicas that are alive.
     pub replicas: Vec<ReplicaStatus>,
     /// The members of etcd. The list is empty until etcd has been asked for them.
-    pub store: Vec<StoreMember>,
+    pub etcd_members: Vec<EtcdMember>,
     /// When the probe of these members started.
     pub probed_at: Now,
 }

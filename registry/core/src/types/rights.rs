@@ -21,7 +21,7 @@ pub const MAX_TOKENS: usize = axolotl_common::membership::MAX_MEMBERS;
 /// An operator's decision on whether a node may become a validator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Standing {
+pub enum SeatApproval {
     /// There is no decision. The node may still have the right for another reason in the
     /// [module's table](self).
     #[default]
@@ -34,7 +34,7 @@ pub enum Standing {
 
 /// The rights that a node gets from the token with which it registers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Grant {
+pub enum TokenGrant {
     /// The node may connect and follow the chain.
     Connect,
     /// The node may also become a validator.

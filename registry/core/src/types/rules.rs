@@ -15,7 +15,7 @@ const RECENT_REPORT_SLACK: Duration = Duration::from_secs(2);
 
 /// The registry's settings, as far as the decisions of this crate depend on them.
 #[derive(Clone, Debug)]
-pub struct Rules {
+pub struct ClusterRules {
     /// Lowest number of validators that an operator may scale to.
     pub min_nodes: usize,
     /// Highest number of validators that an operator may scale to.
@@ -32,24 +32,24 @@ pub struct Rules {
     /// starts any itself. Zero where the registry starts them all.
     pub genesis_timeout: Duration,
     /// Whether a recovery assumes that the survivors of a lost quorum may lie.
-    pub trust: FaultModel,
+    pub recovery_trust: FaultModel,
     /// Whether unknown keys may register without the join token.
     pub open_registration: bool,
     /// Whether other machines can reach the API over plain HTTP, although no operator has confirmed
     /// that this is intended.
-    pub plain_http: bool,
+    pub exposes_plain_http: bool,
     /// How the genesis template in the settings differs from the stored genesis, if it does.
     pub template_differences: Option<String>,
     /// Keys that may become validators although the registry does not run their nodes.
     pub approved_keys: BTreeSet<PublicKey>,
     /// How long the data of a replaced validator is kept.
-    pub keep_replaced: Duration,
+    pub replaced_data_ttl: Duration,
     /// When a backup is overdue.
     pub backups: BackupRules,
     /// The limits on the number of observers, and the load that each should carry.
     pub observers: ObserverRules,
     /// Bytes that the data of one node may take. The registry warns before they are used up.
-    pub node_disk: Option<u64>,
+    pub node_disk_bytes: Option<u64>,
     /// Whether the runtime keeps the data of all its nodes on one disk.
     pub shares_disk: bool,
     /// The period over which the growth of a disk is measured, to forecast when it is full.
@@ -66,7 +66,7 @@ pub struct Rules {
     pub platform: Platform,
 }
 
-impl Rules {
+impl ClusterRules {
     /// Returns the rules of a network with `n` validators, and neither observers nor zones. Tests
     /// and simulations start from these.
     pub fn for_validators(n: usize) -> Self {
@@ -78,15 +78,15 @@ impl Rules {
             genesis_nodes: n,
             timings: Timings::PRODUCTION,
             genesis_timeout: Duration::ZERO,
-            trust: FaultModel::Crash,
+            recovery_trust: FaultModel::Crash,
             open_registration: false,
-            plain_http: false,
+            exposes_plain_http: false,
             template_differences: None,
             approved_keys: BTreeSet::new(),
-            keep_replaced: Duration::from_secs(3_600),
+            replaced_data_ttl: Duration::from_secs(3_600),
             backups: BackupRules::DEFAULT,
             observers: ObserverRules::default(),
-            node_disk: None,
+            node_disk_bytes: None,
             shares_disk: false,
             disk_forecast_window: Duration::from_secs(6 * 3_600),
             full_copies: None,
@@ -98,12 +98,12 @@ impl Rules {
 
     /// Returns how many nodes may be alive. Observers do not count, and a replacement for a
     /// validator may exceed the limit by one.
-    pub fn max_living(&self) -> usize {
+    pub fn max_live_nodes(&self) -> usize {
         self.max_nodes + self.spare_nodes
     }
 
     /// Returns whether a report is at most one heartbeat interval old, with some slack.
-    pub fn is_news(&self, reported_at: Now, now: Now) -> bool {
+    pub fn is_recent(&self, reported_at: Now, now: Now) -> bool {
         now.saturating_sub(reported_at) < self.timings.heartbeat_interval + RECENT_REPORT_SLACK
     }
 }

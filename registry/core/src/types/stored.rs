@@ -1,6 +1,6 @@
 //! The contents of the store, and the writes that change them.
 //!
-//! [`Stored::write`] defines the meaning of each [`Write`]. The simulator uses that method as its
+//! [`StoreContents::write`] defines the meaning of each [`StoreWrite`]. The simulator uses that method as its
 //! store, and a test checks that the real store behaves in the same way.
 
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use serde_json::Value;
 use super::{
     endorsements::Endorsements,
     instance::ManagedRecord,
-    node::{Equivocation, NodeRecord, Swap},
+    node::{Equivocation, LostVotesSwap, NodeRecord},
     recovery_state::{BallotState, DurableRecoveryState},
     rights::ValidatorToken,
 };
@@ -84,7 +84,7 @@ pub struct StoredEpoch {
 
 /// The certificate of the highest block that is known to be final.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Certified {
+pub struct HighestCertificate {
     /// The block's timeline: the last epoch that started with an accepted data loss before the
     /// block, or 0 if there is none.
     pub timeline: Epoch,
@@ -125,7 +125,7 @@ impl StartRecord {
 
 /// One atomic write to the store.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Write {
+pub enum StoreWrite {
     /// Adds a start of this registry.
     Start(StartRecord),
     /// Sets the authority's public key. It can be written only once.
@@ -139,22 +139,22 @@ pub enum Write {
     /// Adds or replaces the records of registered nodes.
     Nodes(Vec<NodeRecord>),
     /// Adds or replaces the records of managed nodes.
-    Managed(Vec<ManagedRecord>),
+    ManagedNodes(Vec<ManagedRecord>),
     /// Removes the record of a managed node, and that of the registered node which it ran.
-    Forget {
+    ForgetNode {
         /// Label of the managed node.
         managed: NodeId,
         /// Label of the registered node.
         node: Option<NodeId>,
     },
     /// Adds or replaces the entry for the retained data of a removed node.
-    Keep(KeptData),
+    RetainedData(KeptData),
     /// Removes the entry for the retained data of a removed node, because that data is gone.
-    Erased(NodeId),
+    DataErased(NodeId),
     /// Adds the evidence that a validator has equivocated.
     Equivocation(Box<Equivocation>),
     /// Sets the last replacement of a running validator whose votes were lost.
-    Swap(Swap),
+    LostVotesSwap(LostVotesSwap),
     /// Sets the highest number ever assigned to a node.
     HighestNumber(u64),
     /// Replaces the join token, with which any node may connect.
@@ -164,19 +164,19 @@ pub enum Write {
     /// Removes a validator token.
     RevokeToken(TokenId),
     /// Sets the number of validators that an operator has requested.
-    Target(StoredTarget),
+    ValidatorTarget(StoredTarget),
     /// Sets the number of observers that an operator has requested.
     Observers(usize),
     /// Sets the blocks that are known to be lost.
     AcceptedLoss(AcceptedLoss),
     /// Sets how much history each node is meant to keep.
-    Floor(StoredFloor),
+    HistoryFloor(StoredFloor),
     /// Sets which node releases the registry's settings have named.
     SeenReleases(SeenReleases),
     /// Sets the newest verified backups.
     Backup(NewestBackups),
     /// Sets the certificate of the highest block that is known to be final.
-    Certified(Certified),
+    HighestCertificate(HighestCertificate),
     /// Adds or replaces the highest certificate of an epoch that has ended.
     EpochEnd(EpochEnd),
     /// Replaces all endorsements and revocations of the owners.
@@ -196,7 +196,7 @@ pub enum Write {
     },
     /// Adds a record that the validators follow and this store lacked. If the store has another
     /// record with the same number, that one is replaced and void for good.
-    Learned {
+    LearnedRecord {
         /// The record.
         signed: Box<SignedRecord>,
         /// The resulting state of the epochs.
@@ -216,7 +216,7 @@ pub enum Write {
     /// signature from an external signer.
     Signature(Box<SignedRecord>),
     /// Replaces the recovery in progress and the ballots.
-    Ledger(BallotState),
+    BallotState(BallotState),
     /// Adds the newest statement of a sealed validator, which replaces its previous one.
     Statement(Box<SignedStatement>),
     /// Records a takeover from another registry.
@@ -224,7 +224,7 @@ pub enum Write {
         /// The starts to add: those that this process continues from, and its own new one.
         starts: Vec<StartRecord>,
         /// The recovery in progress and the ballots after the takeover.
-        ledger: BallotState,
+        ballot_state: BallotState,
     },
 }
 
@@ -242,7 +242,7 @@ pub enum WriteRefusal {
 
 /// Everything in the store, except for the event log.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Stored {
+pub struct StoreContents {
     /// The authority's public key, as of the first start.
     pub authority: Option<PublicKey>,
     /// Every registry start on this store, and those of the registries that it took over from.
@@ -254,19 +254,19 @@ pub struct Stored {
     /// The genesis, once formed.
     pub genesis: Option<StoredGenesis>,
     /// Hash of a genesis that a node has reported although this store has none.
-    pub foreign: Option<Hash>,
+    pub foreign_genesis: Option<Hash>,
     /// Signed epoch records after the genesis.
     pub records: BTreeMap<Epoch, SignedRecord>,
     /// The epoch in force and the pending epoch.
     pub epoch: StoredEpoch,
     /// The desired number of validators, if an operator set it.
-    pub target: Option<StoredTarget>,
+    pub validator_target: Option<StoredTarget>,
     /// The highest number ever assigned to a node. It is 0 as long as no node has been removed.
     pub highest_number: u64,
     /// Whether a shutdown of all managed nodes was requested since the registry last started.
-    pub shutdown: bool,
+    pub is_shut_down: bool,
     /// The recovery in progress and the ballots so far.
-    pub ledger: BallotState,
+    pub ballot_state: BallotState,
     /// The last statement of each sealed validator.
     pub statements: BTreeMap<PublicKey, SignedStatement>,
     /// The token with which any node may connect.
@@ -274,22 +274,22 @@ pub struct Stored {
     /// The tokens that each admit one validator.
     pub tokens: BTreeMap<TokenId, ValidatorToken>,
     /// The removed nodes whose data is still on disk.
-    pub kept: BTreeMap<NodeId, KeptData>,
+    pub retained_data: BTreeMap<NodeId, KeptData>,
     /// The evidence against validators that have equivocated.
     pub equivocations: BTreeMap<PublicKey, Equivocation>,
     /// The last replacement of a running validator whose votes were lost.
-    pub swap: Option<Swap>,
+    pub last_swap: Option<LostVotesSwap>,
     /// The number of observers that an operator has requested.
-    pub observers: usize,
+    pub requested_observers: usize,
     /// The blocks that are known to be lost.
     pub accepted_loss: AcceptedLoss,
     /// How much history each node is meant to keep. It is absent until a node has reported that to
     /// a registry of release 0.7 or later.
-    pub floor: Option<StoredFloor>,
+    pub history_floor: Option<StoredFloor>,
     /// Which node releases the registry's settings have named.
     pub seen_releases: Option<SeenReleases>,
     /// The newest verified backups.
-    pub backup: Option<NewestBackups>,
+    pub newest_backups: Option<NewestBackups>,
     /// What the owners of the seats have signed about their nodes.
     pub endorsements: Endorsements,
     /// The current or last upgrade.
@@ -297,12 +297,12 @@ pub struct Stored {
     /// The reservation of a zone for maintenance.
     pub maintenance: Option<Reservation>,
     /// The certificate of the highest block that is known to be final.
-    pub certified: Option<Certified>,
+    pub highest_certificate: Option<HighestCertificate>,
     /// The highest known certificate of each epoch that has ended.
     pub epoch_ends: BTreeMap<Epoch, EpochEnd>,
 }
 
-impl Stored {
+impl StoreContents {
     /// Returns the record for the next start. Its counter is one above the highest, and its time is
     /// after that of all earlier starts, even if the clock was set back.
     pub fn next_start(&self, id: StartId, at_ms: u64) -> StartRecord {
@@ -319,7 +319,7 @@ impl Stored {
     pub fn recovery(&self) -> DurableRecoveryState {
         DurableRecoveryState {
             starts: self.starts.keys().copied().collect(),
-            ledger: self.ledger.clone(),
+            ballot_state: self.ballot_state.clone(),
             statements: self.statements.clone(),
         }
     }
@@ -328,113 +328,115 @@ impl Stored {
     ///
     /// # Errors
     /// If the write is refused, in which case nothing has changed.
-    pub fn write(&mut self, write: &Write) -> Result<(), WriteRefusal> {
+    pub fn write(&mut self, write: &StoreWrite) -> Result<(), WriteRefusal> {
         match write {
             // The registry and its chain.
-            Write::Start(start) => {
+            StoreWrite::Start(start) => {
                 self.starts.insert(start.start(), start.clone());
             }
-            Write::Authority(key) => put_once("authority", &mut self.authority, *key)?,
-            Write::Genesis(genesis) => {
+            StoreWrite::Authority(key) => put_once("authority", &mut self.authority, *key)?,
+            StoreWrite::Genesis(genesis) => {
                 put_once("genesis", &mut self.genesis, (**genesis).clone())?;
             }
-            Write::ForeignGenesis(hash) => self.foreign = Some(*hash),
-            Write::Shutdown(is_shut_down) => self.shutdown = *is_shut_down,
+            StoreWrite::ForeignGenesis(hash) => self.foreign_genesis = Some(*hash),
+            StoreWrite::Shutdown(is_shut_down) => self.is_shut_down = *is_shut_down,
 
             // Nodes and their data.
-            Write::Nodes(records) => {
+            StoreWrite::Nodes(records) => {
                 for record in records {
                     self.nodes.insert(record.label.clone(), record.clone());
                 }
             }
-            Write::Managed(records) => {
+            StoreWrite::ManagedNodes(records) => {
                 for record in records {
                     self.managed.insert(record.label.clone(), record.clone());
                 }
             }
-            Write::Forget { managed, node } => {
+            StoreWrite::ForgetNode { managed, node } => {
                 self.managed.remove(managed);
                 if let Some(node) = node {
                     self.nodes.remove(node);
                 }
             }
-            Write::Keep(data) => {
-                self.kept.insert(data.node.clone(), data.clone());
+            StoreWrite::RetainedData(data) => {
+                self.retained_data.insert(data.node.clone(), data.clone());
             }
-            Write::Erased(node) => {
-                self.kept.remove(node);
+            StoreWrite::DataErased(node) => {
+                self.retained_data.remove(node);
             }
-            Write::Equivocation(equivocation) => {
+            StoreWrite::Equivocation(equivocation) => {
                 let key = *equivocation.evidence.validator();
                 self.equivocations.insert(key, (**equivocation).clone());
             }
-            Write::Swap(swap) => self.swap = Some(swap.clone()),
-            Write::HighestNumber(number) => self.highest_number = *number,
+            StoreWrite::LostVotesSwap(swap) => self.last_swap = Some(swap.clone()),
+            StoreWrite::HighestNumber(number) => self.highest_number = *number,
 
             // The admission of nodes.
-            Write::JoinToken(id) => self.join_token = Some(id.clone()),
-            Write::Token(token) => {
+            StoreWrite::JoinToken(id) => self.join_token = Some(id.clone()),
+            StoreWrite::Token(token) => {
                 self.tokens.insert(token.id.clone(), token.clone());
             }
-            Write::RevokeToken(id) => {
+            StoreWrite::RevokeToken(id) => {
                 self.tokens.remove(id);
             }
-            Write::Endorsements(endorsements) => self.endorsements = endorsements.clone(),
+            StoreWrite::Endorsements(endorsements) => self.endorsements = endorsements.clone(),
 
             // Scaling, history, backups, upgrades and maintenance.
-            Write::Target(target) => self.target = Some(*target),
-            Write::Observers(requested) => self.observers = *requested,
-            Write::AcceptedLoss(loss) => self.accepted_loss.clone_from(loss),
-            Write::Floor(floor) => self.floor = Some(floor.clone()),
-            Write::Backup(backups) => self.backup = Some(backups.clone()),
-            Write::SeenReleases(releases) => self.seen_releases = Some(releases.clone()),
-            Write::Upgrade(upgrade) => self.upgrade = Some((**upgrade).clone()),
-            Write::Maintenance(reservation) => self.maintenance.clone_from(reservation),
+            StoreWrite::ValidatorTarget(target) => self.validator_target = Some(*target),
+            StoreWrite::Observers(requested) => self.requested_observers = *requested,
+            StoreWrite::AcceptedLoss(loss) => self.accepted_loss.clone_from(loss),
+            StoreWrite::HistoryFloor(floor) => self.history_floor = Some(floor.clone()),
+            StoreWrite::Backup(backups) => self.newest_backups = Some(backups.clone()),
+            StoreWrite::SeenReleases(releases) => self.seen_releases = Some(releases.clone()),
+            StoreWrite::Upgrade(upgrade) => self.upgrade = Some((**upgrade).clone()),
+            StoreWrite::Maintenance(reservation) => self.maintenance.clone_from(reservation),
 
             // Certificates and epoch records.
-            Write::EpochEnd(end) => {
+            StoreWrite::EpochEnd(end) => {
                 self.epoch_ends.insert(end.certificate.epoch, end.clone());
             }
-            Write::Certified(highest) => self.certified = Some(highest.clone()),
-            Write::Epoch(epoch) => self.epoch = *epoch,
-            Write::Record { signed, epoch } => self.put_new_record(signed, *epoch)?,
-            Write::Learned { signed, epoch } => {
+            StoreWrite::HighestCertificate(highest) => {
+                self.highest_certificate = Some(highest.clone());
+            }
+            StoreWrite::Epoch(epoch) => self.epoch = *epoch,
+            StoreWrite::Record { signed, epoch } => self.put_new_record(signed, *epoch)?,
+            StoreWrite::LearnedRecord { signed, epoch } => {
                 self.records
                     .insert(signed.record.number, (**signed).clone());
                 self.epoch = *epoch;
             }
-            Write::Signature(signed) => {
+            StoreWrite::Signature(signed) => {
                 self.records
                     .insert(signed.record.number, (**signed).clone());
             }
 
             // Recoveries.
-            Write::RecoveryRecord {
+            StoreWrite::RecoveryRecord {
                 ballot,
                 signed,
                 epoch,
             } => {
                 // The ballot is a fencing token. A process with a newer one may sign a different
                 // record for the same epoch, so the record of this ballot must not be released.
-                if self.ledger.newest() != Some(*ballot) && !mutant!(OldBallotSigned) {
+                if self.ballot_state.newest() != Some(*ballot) && !mutant!(OldBallotSigned) {
                     return Err(WriteRefusal::OldBallot(*ballot));
                 }
                 self.put_new_record(signed, *epoch)?;
-                self.ledger = self.ledger.closed();
+                self.ballot_state = self.ballot_state.without_intent();
             }
-            Write::Ledger(ballot_state) => self.ledger = ballot_state.clone(),
-            Write::Statement(signed) => {
+            StoreWrite::BallotState(ballot_state) => self.ballot_state = ballot_state.clone(),
+            StoreWrite::Statement(signed) => {
                 let author = signed.statement.author;
                 self.statements.insert(author, (**signed).clone());
             }
-            Write::TakeOver {
+            StoreWrite::TakeOver {
                 starts,
-                ledger: ballot_state,
+                ballot_state,
             } => {
                 for start in starts {
                     self.starts.insert(start.start(), start.clone());
                 }
-                self.ledger = ballot_state.clone();
+                self.ballot_state = ballot_state.clone();
             }
         }
         Ok(())

@@ -3,7 +3,7 @@
 use axolotl_common::NodeId;
 
 /// Joins the labels of nodes with a separator.
-pub(crate) fn names(nodes: &[NodeId], separator: &str) -> String {
+pub(crate) fn join_labels(nodes: &[NodeId], separator: &str) -> String {
     let labels: Vec<&str> = nodes.iter().map(NodeId::as_str).collect();
     labels.join(separator)
 }

@@ -11,12 +11,12 @@ pub struct Timings {
     /// A node that is silent for this long is no longer healthy.
     pub unhealthy_after: Duration,
     /// How long a peer's report that it reaches a node keeps that node from counting as failed.
-    pub peer_word: Duration,
+    pub peer_report_ttl: Duration,
     /// How long the quorum must be missing before a recovery writes anything. This gives crashed
     /// nodes time to be restarted.
-    pub probe_for: Duration,
+    pub quorum_loss_grace: Duration,
     /// How long a node must have been reachable without interruption to count in a recovery.
-    pub hold_down: Duration,
+    pub min_reachable_time: Duration,
 }
 
 impl Timings {
@@ -24,9 +24,9 @@ impl Timings {
     pub const PRODUCTION: Self = Self {
         heartbeat_interval: Duration::from_secs(5),
         unhealthy_after: Duration::from_secs(15),
-        peer_word: Duration::from_secs(10),
-        probe_for: Duration::from_secs(5),
-        hold_down: Duration::from_secs(10),
+        peer_report_ttl: Duration::from_secs(10),
+        quorum_loss_grace: Duration::from_secs(5),
+        min_reachable_time: Duration::from_secs(10),
     };
 
     /// Shortens all timers by one factor, which preserves the order in which they expire.
@@ -35,9 +35,9 @@ impl Timings {
         Self {
             heartbeat_interval: self.heartbeat_interval / divisor,
             unhealthy_after: self.unhealthy_after / divisor,
-            peer_word: self.peer_word / divisor,
-            probe_for: self.probe_for / divisor,
-            hold_down: self.hold_down / divisor,
+            peer_report_ttl: self.peer_report_ttl / divisor,
+            quorum_loss_grace: self.quorum_loss_grace / divisor,
+            min_reachable_time: self.min_reachable_time / divisor,
         }
     }
 }

@@ -50,9 +50,9 @@ impl StatusAssembler<'_> {
             authority: Some(self.authority()),
             replicas: self.control.replicas.clone(),
             warnings,
-            plan: plan.shown(),
+            plan: plan.status_notices(),
             decisions,
-            recovery: healing::shown(self.recovery, recovery_steps),
+            recovery: healing::recovery_status(self.recovery, recovery_steps),
             readiness: self.readiness(plan),
             zones,
             maintenance: self.maintenance(),
@@ -66,7 +66,7 @@ impl StatusAssembler<'_> {
 
     fn authority(&self) -> Authority {
         Authority {
-            generation: self.cluster.kernel.generation,
+            generation: self.cluster.kernel.authority_generation,
             key: self.authority_key,
         }
     }

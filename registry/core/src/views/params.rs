@@ -36,7 +36,7 @@ pub(super) fn params(state: &KernelState, chain: &TrackedChain, head: Height) ->
         in_force: schedule.in_force,
         next: schedule.next,
         pending,
-        last_epoch: chain.params_epoch,
+        last_epoch: chain.last_params_epoch,
         warnings: warnings.iter().map(Notice::from).collect(),
     }
 }

@@ -29,7 +29,8 @@ pub(super) fn shown(state: &KernelState, now: Now) -> Vec<ProposalStatus> {
         return Vec::new();
     };
     let own = chain.proposals().filter(|proposal| {
-        *proposal.motion != ProposedChange::WITHDRAWAL && proposal.fate != ProposalOutcome::Reissued
+        *proposal.change != ProposedChange::WITHDRAWAL
+            && proposal.outcome != ProposalOutcome::Reissued
     });
     own.take(SHOWN)
         .map(|proposal| status(state, chain, &proposal, now))
@@ -59,14 +60,15 @@ fn status(
 ) -> ProposalStatus {
     let reference = chain.document.chain();
     let record = proposal.signed.record.hash(&reference);
-    let (stage, waits_for) = match proposal.fate {
+    let (stage, waits_for) = match proposal.outcome {
         ProposalOutcome::Open => {
             let why = objection(state, chain, record, now);
             (progress(chain, proposal, record, why), why.cloned())
         }
         // The next command may ask any node.
         ProposalOutcome::InForce
-            if proposals::followers(state, now).any(|(_, beat)| beat.epoch < proposal.epoch()) =>
+            if proposals::nodes_at_head(state, now)
+                .any(|(_, beat)| beat.epoch < proposal.epoch()) =>
         {
             (ProposalState::Approved, None)
         }
@@ -88,14 +90,14 @@ fn status(
     };
     ProposalStatus {
         epoch: proposal.epoch(),
-        succeeds: proposal.old.epoch(),
+        succeeds: proposal.old_set.epoch(),
         record,
         change: proposal.describe(),
         state: stage,
         approved_by: approvers(
             &reference,
             chain.authorities().offline_keys.as_ref(),
-            proposal.old,
+            proposal.old_set,
             proposal.signed,
         ),
         waits_for,
@@ -108,8 +110,8 @@ fn progress(
     hash: Hash,
     objection: Option<&Notice>,
 ) -> ProposalState {
-    let owners_decide =
-        open.old.ownership().is_some() && deciding_owners(open.old, &open.signed.record).is_some();
+    let owners_decide = open.old_set.ownership().is_some()
+        && deciding_owners(open.old_set, &open.signed.record).is_some();
     let offline = || {
         chain.authorities().offline_keys_approve(
             &chain.document.chain(),
@@ -117,14 +119,14 @@ fn progress(
             &open.signed.approvals,
         )
     };
-    let is_approved = !open.lacks_owners() && (owners_decide || offline() != Some(false));
+    let is_approved = !open.lacks_owner_approvals() && (owners_decide || offline() != Some(false));
     match objection {
         Some(why) if is_approved && why.code == NO_LIVE_QUORUM => ProposalState::WaitingForQuorum,
         _ if is_approved => ProposalState::Approved,
         _ if chain
             .proposals()
             .nth(1)
-            .is_some_and(|before| before.fate == ProposalOutcome::Reissued) =>
+            .is_some_and(|before| before.outcome == ProposalOutcome::Reissued) =>
         {
             ProposalState::IssuedAgain
         }
@@ -140,11 +142,16 @@ fn objection<'a>(
     now: Now,
 ) -> Option<&'a Notice> {
     let reasons = chain.validators.members().iter().filter_map(|member| {
-        let (at, beat) = state.nodes.by_key(&member.public_key)?.live.beat.as_ref()?;
+        let (at, beat) = state
+            .nodes
+            .by_key(&member.public_key)?
+            .volatile
+            .last_heartbeat
+            .as_ref()?;
         let report = beat
             .proposal
             .as_ref()
-            .filter(|report| report.record == record && state.rules.is_news(*at, now))?;
+            .filter(|report| report.record == record && state.rules.is_recent(*at, now))?;
         Some((*at, report.waits_for.as_ref()?))
     });
     let support = |why: &Notice| {

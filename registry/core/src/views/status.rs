@@ -22,13 +22,13 @@ use crate::{
     },
     kernel::{
         discovery::first_address,
-        fleet::lifecycle::Managed,
+        fleet::lifecycle::ManagedNode,
         frontier,
         nodes::{Node, disk::DAY, liveness::LivenessVerdict},
         observe::{forming, owners},
         state::KernelState,
     },
-    types::{instance::ManagedRecord, reason::Reason, text::rfc3339},
+    types::{instance::ManagedRecord, reason::NodeStateReason, text::rfc3339},
 };
 
 /// Returns the last upgrade as `/status` shows it.
@@ -39,7 +39,7 @@ pub(crate) fn upgrade_shown(cluster: &Cluster) -> Option<UpgradeStatus> {
         .fleet
         .managed()
         .values()
-        .filter(|managed| managed.is_wanted());
+        .filter(|managed| managed.should_run());
     let wanted: Vec<&ManagedRecord> = wanted.map(|managed| &managed.record).collect();
     let runs = |record: &&&ManagedRecord| record.release.as_ref() == Some(&upgrade.release);
     Some(UpgradeStatus {
@@ -79,9 +79,9 @@ pub(crate) struct Overview {
 
 /// Formats a reason for people. For an unfit node, which its state already shows, that is the node's own
 /// reason.
-fn detail(reason: &Reason) -> String {
+fn detail(reason: &NodeStateReason) -> String {
     match reason {
-        Reason::Unfit { why } => why.message.clone(),
+        NodeStateReason::Unfit { why } => why.message.clone(),
         reason => reason.to_string(),
     }
 }
@@ -99,13 +99,13 @@ fn node_status(
         Some((since, equivocation)) => Some(equivocation.symptom(*since, now)),
         None => silence.map(|silence| silence.symptom(now)),
     };
-    let beat = node.live.beat.as_ref().map(|(_, beat)| beat);
+    let beat = node.volatile.last_heartbeat.as_ref().map(|(_, beat)| beat);
     // The node reports in time, and is not expected to vote nevertheless.
     if let Some(why) = beat.and_then(|beat| beat.unfit.as_ref())
         && verdict.state == NodeState::Healthy
     {
         verdict.state = NodeState::Unfit;
-        verdict.reason = Some(Reason::Unfit { why: why.clone() });
+        verdict.reason = Some(NodeStateReason::Unfit { why: why.clone() });
     }
     let managed = state.fleet.managed_of(record);
 
@@ -114,14 +114,14 @@ fn node_status(
     // One that is cut off from the others does not know yet that its seat went to another node.
     let votes = beat.is_some_and(|beat| beat.voting) && role == Role::Validator;
     let is_gone = matches!(verdict.state, NodeState::Failed | NodeState::Stopped);
-    let disk_full_in = node.live.disk.full_in().filter(|_| !is_gone);
+    let disk_full_in = node.volatile.disk_trend.full_in().filter(|_| !is_gone);
     NodeStatus {
         id: record.label.clone(),
         address,
         port,
         is_leader: state.conduct.leader() == Some(&record.label),
         is_healthy: verdict.state == NodeState::Healthy,
-        last_seen: rfc3339(node.live.heard_ms),
+        last_seen: rfc3339(node.volatile.last_seen_wall_ms),
         height: beat.map(|beat| beat.height).unwrap_or_default(),
         tx_pool_size: beat.map(|beat| beat.tx_pool_size).unwrap_or_default(),
         tx_pool_queued: beat.map(|beat| beat.tx_pool_queued).unwrap_or_default(),
@@ -136,17 +136,15 @@ fn node_status(
         state: verdict.state,
         reason: verdict.reason.as_ref().map(|r| r.code().to_owned()),
         reason_data: verdict.reason.as_ref().and_then(Coded::data),
-        detail: verdict
-            .reason
-            .as_ref()
-            .map(detail)
-            .map(|detail| match node.full_disk() {
+        detail: verdict.reason.as_ref().map(detail).map(|detail| {
+            match node.free_bytes_if_disk_full() {
                 Some(free) => format!(
                     "{detail}; its disk is full (last report: {} MB free)",
                     free / 1_000_000
                 ),
                 None => detail,
-            }),
+            }
+        }),
         voting: votes && verdict.state == NodeState::Healthy && symptom.is_none(),
         catching_up: beat.and_then(|beat| beat.catching_up),
         resources: beat.and_then(|beat| beat.resources),
@@ -179,7 +177,7 @@ fn proposal_faults(state: &KernelState, key: &PublicKey) -> Option<ProposalFault
         reporters: Vec::new(),
     };
     for node in others.filter_map(|member| state.nodes.by_key(&member.public_key)) {
-        let Some((_, beat)) = &node.live.beat else {
+        let Some((_, beat)) = &node.volatile.last_heartbeat else {
             continue;
         };
         let mut reports = beat.proposal_faults.iter();
@@ -199,7 +197,7 @@ fn proposal_faults(state: &KernelState, key: &PublicKey) -> Option<ProposalFault
 
 fn unregistered_status(
     state: &KernelState,
-    managed: &Managed,
+    managed: &ManagedNode,
     verdict: LivenessVerdict,
 ) -> NodeStatus {
     NodeStatus {
@@ -260,7 +258,7 @@ fn is_history(state: &KernelState, node: &Node) -> bool {
 /// `GET /status`.
 pub(crate) fn status(cluster: &Cluster, now: Now, overview: Overview) -> StatusResponse {
     let mut nodes = BTreeMap::new();
-    let verdicts = cluster.kernel.verdicts(now);
+    let verdicts = cluster.kernel.liveness_verdicts(now);
     let observers = load::observers_shown(cluster, &verdicts, now);
     let proposals = proposals::shown(&cluster.kernel, now);
     let mut warnings = overview.warnings;
@@ -269,7 +267,7 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: Overview) -> StatusR
             .as_ref()
             .map(Notice::from),
     );
-    let owners = owners::shown(&cluster.kernel, &verdicts, now);
+    let owners = owners::owner_statuses(&cluster.kernel, &verdicts, now);
     let spares = SpareStatus {
         target: cluster.kernel.rules.spare_nodes,
         ready: spare_reports::count(&cluster.kernel, &verdicts, now).0,
@@ -304,10 +302,10 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: Overview) -> StatusR
         healthy_nodes: nodes.values().filter(|node| node.is_healthy).count(),
         min_nodes: cluster.kernel.rules.min_nodes,
         max_nodes: cluster.kernel.rules.max_nodes,
-        target_nodes: cluster.kernel.membership.target(),
+        target_nodes: cluster.kernel.membership.target_validators(),
         consensus_possible: validators.is_some()
             && healthy_voters >= quorum
-            && !cluster.kernel.progress.is_halted(),
+            && !cluster.kernel.chain_progress.is_halted(),
         scale_threshold: cluster.kernel.rules.min_nodes / 2 + 1,
         quorum,
         epoch: validators.map(|set| set.epoch()).unwrap_or_default(),
@@ -341,7 +339,9 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: Overview) -> StatusR
             .chain()
             .map(|chain| chain.document.chain().id.0),
         authority: overview.authority,
-        forming: forming::awaited(&cluster.kernel).as_ref().map(Notice::from),
+        forming: forming::genesis_wait(&cluster.kernel)
+            .as_ref()
+            .map(Notice::from),
         conditions: None,
         warnings,
         plan: overview.plan,
@@ -382,8 +382,10 @@ fn note_unreached(state: &KernelState, nodes: &mut BTreeMap<NodeId, NodeStatus>)
         })
         .collect();
     for node in &healthy {
-        let (Some((_, beat)), Some(shown)) = (&node.live.beat, nodes.get_mut(&node.record.label))
-        else {
+        let (Some((_, beat)), Some(shown)) = (
+            &node.volatile.last_heartbeat,
+            nodes.get_mut(&node.record.label),
+        ) else {
             continue;
         };
         let mut reached: BTreeSet<PublicKey> = beat.reachable.iter().copied().collect();
@@ -409,7 +411,7 @@ fn healthy_voters(state: &KernelState, nodes: &BTreeMap<NodeId, NodeStatus>) -> 
     members.filter(|m| healthy(&m.public_key)).count()
 }
 
-fn instance_info(managed: &Managed) -> Option<axolotl_common::registry_api::RuntimeInfo> {
+fn instance_info(managed: &ManagedNode) -> Option<axolotl_common::registry_api::RuntimeInfo> {
     managed
         .running_instance()
         .map(|instance| instance.info.clone())

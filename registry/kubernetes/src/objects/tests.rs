@@ -76,8 +76,8 @@ fn spec() -> SpawnSpec {
         leader: false,
         observer: false,
         archive: false,
-        home: None,
-        reserved: None,
+        home_machine: None,
+        reserved_zone: None,
         zones: Vec::new(),
         release: None,
     }

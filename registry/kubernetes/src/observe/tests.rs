@@ -46,11 +46,11 @@ fn terminated(code: i32, reason: &str) -> Value {
     json!({ "terminated": { "exitCode": code, "reason": reason } })
 }
 
-fn crash(status: i32) -> Exit {
-    Exit::Crash(Crash::ExitCode { status })
+fn crash(status: i32) -> InstanceExit {
+    InstanceExit::Crash(CrashCause::ExitCode { status })
 }
 
-fn restarts(exit: Exit, in_vain: bool) -> Process {
+fn restarts(exit: InstanceExit, in_vain: bool) -> Process {
     Process::Restarts { exit, in_vain }
 }
 
@@ -58,8 +58,8 @@ fn restarts(exit: Exit, in_vain: bool) -> Process {
 fn a_process_has_ended_when_the_kubelet_says_so() {
     let none = json!({});
     let waiting = |reason: &str| json!({ "waiting": { "reason": reason } });
-    let killed = Exit::Crash(Crash::Signal { signal: 9 });
-    let never = Process::Ended(Exit::Crash(Crash::NeverStarted));
+    let killed = InstanceExit::Crash(CrashCause::Signal { signal: 9 });
+    let never = Process::Ended(InstanceExit::Crash(CrashCause::NeverStarted));
     let last_words = json!({ "terminated": { "exitCode": 0, "message": "other_process: in use" } });
     let table = [
         ("no status yet", json!({}), Process::Awaited),
@@ -107,12 +107,12 @@ fn a_process_has_ended_when_the_kubelet_says_so() {
         (
             "ended on purpose",
             status("Succeeded", 0, &last_words, &none),
-            Process::Ended(Exit::Clean),
+            Process::Ended(InstanceExit::Clean),
         ),
         (
             "SIGTERM from a kubelet that shuts down",
             status("Succeeded", 0, &terminated(0, "Completed"), &none),
-            Process::Ended(Exit::Crash(Crash::Evicted)),
+            Process::Ended(InstanceExit::Crash(CrashCause::Evicted)),
         ),
         (
             "a controller gave up its machine",
@@ -122,7 +122,7 @@ fn a_process_has_ended_when_the_kubelet_says_so() {
         (
             "out of memory, for good",
             status("Failed", 0, &terminated(137, "OOMKilled"), &none),
-            Process::Ended(Exit::Crash(Crash::OutOfMemory)),
+            Process::Ended(InstanceExit::Crash(CrashCause::OutOfMemory)),
         ),
         (
             "its machine was started again",
@@ -132,7 +132,7 @@ fn a_process_has_ended_when_the_kubelet_says_so() {
                 &terminated(137, "ContainerStatusUnknown"),
                 &none,
             ),
-            Process::Ended(Exit::Crash(Crash::Unseen)),
+            Process::Ended(InstanceExit::Crash(CrashCause::ExitStatusUnknown)),
         ),
     ];
     for (what, status, expected) in table {
@@ -152,7 +152,7 @@ fn a_deleted_pod_runs_until_its_container_has_terminated() {
         Process::Runs,
         "on a machine that is gone it stays like this"
     );
-    let evicted = Process::Ended(Exit::Crash(Crash::Evicted));
+    let evicted = Process::Ended(InstanceExit::Crash(CrashCause::Evicted));
     // Whatever the exit code is: the node is wanted elsewhere.
     for code in [0, 1, 137] {
         let state = terminated(code, "Error");
@@ -196,7 +196,7 @@ fn each_end_is_reported_once() {
         gone(&down).is_none(),
         "its end was reported when it crashed"
     );
-    let evicted = Exit::Crash(Crash::Evicted);
+    let evicted = InstanceExit::Crash(CrashCause::Evicted);
     assert!(matches!(gone(&first), Some(RuntimeChange::Ended { exit, .. }) if exit == evicted));
 }
 
@@ -224,12 +224,12 @@ fn of_a_node_the_pod_that_takes_over_counts() {
         .iter()
         .map(|found| (found.instance.generation, found.origin, found.ended.clone()))
         .collect();
-    let gone = Some(Exit::Crash(Crash::Gone));
+    let gone = Some(InstanceExit::Crash(CrashCause::Gone));
     assert_eq!(
         seen,
         [
-            (2, InstanceOrigin::Given, None),
-            (0, InstanceOrigin::Given, gone)
+            (2, InstanceOrigin::External, None),
+            (0, InstanceOrigin::External, gone)
         ]
     );
     let restored = json!({ "metadata": { "labels": { "node": "node1" } } });
@@ -305,7 +305,7 @@ fn a_sidecar_neither_hides_nor_fakes_an_exit() {
 #[test]
 fn a_rejected_pod_and_a_full_volume_are_failed_starts() {
     let fault = |pod: &Pod| match process(pod).ended() {
-        Some(Exit::Crash(Crash::StartFailed { fault })) => fault,
+        Some(InstanceExit::Crash(CrashCause::StartFailed { fault })) => fault,
         other => panic!("{other:?}"),
     };
     for reason in ["NodeShutdown", "OutOfmemory"] {

@@ -9,8 +9,8 @@ use axolotl_common::NodeId;
 use axolotl_registry::store::{self, Store};
 use axolotl_registry_core::{
     features::history::types::{AcceptedLoss, StoredFloor},
-    stored::{Stored, StoredTarget, Write},
-    types::{node::NodeRecord, rights::Standing},
+    stored::{StoreContents, StoreWrite, StoredTarget},
+    types::{node::NodeRecord, rights::SeatApproval},
 };
 
 /// Copies the number of observers, tokens, endorsements, revocations and bars from `old` into the store that
@@ -20,7 +20,7 @@ use axolotl_registry_core::{
 ///
 /// # Errors
 /// When the store cannot be written, or belongs to another chain.
-pub fn carry_over(data_dir: &Path, old: &Stored, keeps_target: bool) -> anyhow::Result<()> {
+pub fn carry_over(data_dir: &Path, old: &StoreContents, keeps_target: bool) -> anyhow::Result<()> {
     let mut store = Store::open(&store::directory(data_dir))?;
     let new = store.load()?;
     let place = data_dir.display();
@@ -48,48 +48,48 @@ pub fn carry_over(data_dir: &Path, old: &Stored, keeps_target: bool) -> anyhow::
 /// When the store cannot be written.
 pub fn accept_loss(data_dir: &Path, loss: AcceptedLoss) -> anyhow::Result<()> {
     let mut store = Store::open(&store::directory(data_dir))?;
-    Ok(store.write(&Write::AcceptedLoss(loss))?)
+    Ok(store.write(&StoreWrite::AcceptedLoss(loss))?)
 }
 
-fn writes(old: &Stored, new: &Stored, keeps_target: bool) -> Vec<Write> {
+fn writes(old: &StoreContents, new: &StoreContents, keeps_target: bool) -> Vec<StoreWrite> {
     // A node that survived keeps its label, so no new node may get it.
     let mut highest = highest_number(old).max(highest_number(new));
     let mut writes = vec![
-        Write::Nodes(tombstones(old, new, &mut highest)),
-        Write::HighestNumber(highest),
-        Write::Observers(old.observers),
-        Write::AcceptedLoss(old.accepted_loss.clone()),
-        Write::Endorsements(old.endorsements.clone()),
+        StoreWrite::Nodes(tombstones(old, new, &mut highest)),
+        StoreWrite::HighestNumber(highest),
+        StoreWrite::Observers(old.requested_observers),
+        StoreWrite::AcceptedLoss(old.accepted_loss.clone()),
+        StoreWrite::Endorsements(old.endorsements.clone()),
     ];
-    if let Some(requested) = old.target.filter(|_| keeps_target) {
-        writes.push(Write::Target(StoredTarget {
+    if let Some(requested) = old.validator_target.filter(|_| keeps_target) {
+        writes.push(StoreWrite::ValidatorTarget(StoredTarget {
             setting: StoredTarget::NEXT_SETTING,
             ..requested
         }));
     }
-    let floor = old.floor.as_ref().map(StoredFloor::after_restart);
-    writes.extend(floor.map(Write::Floor));
-    writes.extend(old.join_token.clone().map(Write::JoinToken));
+    let floor = old.history_floor.as_ref().map(StoredFloor::after_restart);
+    writes.extend(floor.map(StoreWrite::HistoryFloor));
+    writes.extend(old.join_token.clone().map(StoreWrite::JoinToken));
     let unused = old.tokens.values().filter(|token| token.used_by.is_none());
-    writes.extend(unused.cloned().map(Write::Token));
+    writes.extend(unused.cloned().map(StoreWrite::Token));
     let proven = old.equivocations.values().cloned();
-    writes.extend(proven.map(Box::new).map(Write::Equivocation));
+    writes.extend(proven.map(Box::new).map(StoreWrite::Equivocation));
     writes
 }
 
 /// Returns the highest number that a store has given to a node.
-fn highest_number(stored: &Stored) -> u64 {
+fn highest_number(stored: &StoreContents) -> u64 {
     let nodes = stored.nodes.values().map(|node| node.number);
     let managed = stored.managed.values().map(|node| node.number);
     nodes.chain(managed).fold(stored.highest_number, u64::max)
 }
 
 /// Returns the records that keep revoked and expelled keys out. One whose label a new validator has gets the next number.
-fn tombstones(old: &Stored, new: &Stored, highest: &mut u64) -> Vec<NodeRecord> {
+fn tombstones(old: &StoreContents, new: &StoreContents, highest: &mut u64) -> Vec<NodeRecord> {
     let mut records = Vec::new();
     for lost in old.nodes.values() {
         let is_same = |node: &NodeRecord| node.public_key == lost.public_key;
-        if lost.standing != Standing::Revoked || new.nodes.values().any(is_same) {
+        if lost.approval != SeatApproval::Revoked || new.nodes.values().any(is_same) {
             continue;
         }
         let mut member = lost.as_member();
@@ -100,7 +100,7 @@ fn tombstones(old: &Stored, new: &Stored, highest: &mut u64) -> Vec<NodeRecord> 
         }
         records.push(NodeRecord {
             instance: None,
-            standing: lost.standing,
+            approval: lost.approval,
             leaving: lost.leaving,
             needs_endorsement: lost.needs_endorsement,
             ..NodeRecord::of_member(&member, lost.number)

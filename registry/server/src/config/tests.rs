@@ -41,7 +41,7 @@ fn the_defaults_are_those_of_the_contract() {
 fn spares_are_bounded_and_come_on_top_of_the_maximum() {
     let spares = |count| read(&["--max-nodes", "4", "--spare-nodes", count]);
     assert_eq!(read(&[]).unwrap().rules.spare_nodes, 0);
-    assert_eq!(spares("16").unwrap().rules.max_living(), 20);
+    assert_eq!(spares("16").unwrap().rules.max_live_nodes(), 20);
     for wrong in ["17", "two"] {
         let faults = spares(wrong).unwrap_err().to_string();
         assert!(faults.contains("SPARE_NODES="), "{faults}");
@@ -50,7 +50,7 @@ fn spares_are_bounded_and_come_on_top_of_the_maximum() {
 
 #[test]
 fn plain_http_for_other_machines_is_warned_of_unless_it_is_meant() {
-    let warns = |flags: &[&str]| read(flags).unwrap().rules.plain_http;
+    let warns = |flags: &[&str]| read(flags).unwrap().rules.exposes_plain_http;
     assert!(!warns(&[]));
     assert!(!warns(&["--tls-port", "9443"]));
     for address in ["0.0.0.0", "::", "10.0.0.9"] {

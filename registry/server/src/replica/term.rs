@@ -17,7 +17,7 @@ use axolotl_registry::{
 };
 use axolotl_registry_core::{
     kernel::failover::{Revision, WRITE_INTERVAL},
-    types::replicas::{ControlPlane, MemberHealth, StoreMember},
+    types::replicas::{ControlPlane, EtcdMember, EtcdMemberHealth},
 };
 use tokio::{
     runtime::Handle,
@@ -41,7 +41,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 const END_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// When a probe of etcd started, and what it found.
-type StoreProbe = (Instant, Vec<StoreMember>);
+type StoreProbe = (Instant, Vec<EtcdMember>);
 
 /// Runs the registry until the term is lost or `stop` is cancelled.
 ///
@@ -127,13 +127,15 @@ async fn probe_store(replica: &Replica, members: &watch::Sender<StoreProbe>) -> 
         // If no member responds, the term ends for that reason.
         if let Ok(found) = etcd::members::probe(&replica.etcd).await {
             let (_, before) = members.send_replace((started, found.clone()));
-            for StoreMember { name, health, .. } in found {
+            for EtcdMember { name, health, .. } in found {
                 let was_down = before.iter().any(|old| old.name == name && old.is_down());
                 match health {
-                    MemberHealth::Down { cause } if !was_down => {
+                    EtcdMemberHealth::Down { cause } if !was_down => {
                         tracing::warn!("etcd member {name} is down: {cause}");
                     }
-                    MemberHealth::Up if was_down => tracing::info!("etcd member {name} is back"),
+                    EtcdMemberHealth::Up if was_down => {
+                        tracing::info!("etcd member {name} is back");
+                    }
                     _ => {}
                 }
             }
@@ -226,7 +228,7 @@ impl Term {
             let (probed, store) = self.store_members.borrow().clone();
             let control = ControlPlane {
                 replicas: shown.collect(),
-                store,
+                etcd_members: store,
                 probed_at: registry.now().saturating_sub(probed.elapsed()),
             };
             registry

@@ -2,7 +2,7 @@
 
 use axolotl_common::recovery::{Ballot, StartId};
 use axolotl_registry_core::{
-    stored::{StoredTarget, Write},
+    stored::{StoreWrite, StoredTarget},
     types::recovery_state::RecoveryIntent,
 };
 
@@ -12,31 +12,33 @@ use crate::store::{encode, tests::once_closed};
 /// A store with two starts, each with a ballot.
 fn filled(dir: &Path) -> Store {
     let mut store = Store::open(dir).unwrap();
-    store.write(&Write::Authority(PublicKey([1; 32]))).unwrap();
-    store.write(&Write::HighestNumber(7)).unwrap();
+    store
+        .write(&StoreWrite::Authority(PublicKey([1; 32])))
+        .unwrap();
+    store.write(&StoreWrite::HighestNumber(7)).unwrap();
     let target = StoredTarget {
         target: 5,
         setting: 4,
     };
-    store.write(&Write::Target(target)).unwrap();
+    store.write(&StoreWrite::ValidatorTarget(target)).unwrap();
     for id in [1, 2] {
         let stored = store.load().unwrap();
         let start = stored.next_start(StartId([id; 16]), 5);
-        store.write(&Write::Start(start.clone())).unwrap();
+        store.write(&StoreWrite::Start(start.clone())).unwrap();
         let ballot = Ballot {
             start: start.start(),
             attempt: 1,
         };
-        let ledger = stored.ledger.with(RecoveryIntent {
+        let ledger = stored.ballot_state.with_intent(RecoveryIntent {
             ballot,
             epoch: axolotl_common::Epoch(0),
-            sealing: false,
-            asking: false,
-            consent: false,
+            has_ordered_seal: false,
+            is_counting_unsealed: false,
+            trusts_survivors: false,
             forced: false,
             take_over: false,
         });
-        store.write(&Write::Ledger(ledger)).unwrap();
+        store.write(&StoreWrite::BallotState(ledger)).unwrap();
     }
     store
 }
@@ -54,9 +56,9 @@ fn a_copy_lacks_the_newest_start_only() {
 
     let mut expected = store.load().unwrap();
     let (newest, _) = expected.starts.pop_last().unwrap();
-    expected.ledger = expected.ledger.without(newest);
-    assert_eq!(expected.ledger.intent, None);
-    assert_eq!(expected.ledger.ballots.len(), 1);
+    expected.ballot_state = expected.ballot_state.without_start(newest);
+    assert_eq!(expected.ballot_state.intent, None);
+    assert_eq!(expected.ballot_state.ballots.len(), 1);
     let restored = reopened(&to);
     assert_eq!(restored.load().unwrap(), expected);
     assert_eq!(restored.store_id().unwrap(), store.store_id().unwrap());

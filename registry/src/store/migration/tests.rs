@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fs, process::Command};
 
 use axolotl_common::{Epoch, NodeId};
-use axolotl_registry_core::types::node::Leaving;
+use axolotl_registry_core::types::node::DepartureKind;
 use tempfile::TempDir;
 
 use super::*;
@@ -85,9 +85,12 @@ fn operations_in_progress_keep_their_meaning() {
     let stored = store.prepare().unwrap().load().unwrap();
     let node = |number| &stored.nodes[&NodeId::numbered(number)];
     let managed = |number| &stored.managed[&NodeId::numbered(number)];
-    assert_eq!(node(1).leaving, Some(Leaving::Drain));
-    assert_eq!(managed(1).stopped, Some(Stop::Drained));
-    assert_eq!(managed(2).removing, Some(Removal::Stopped(Stop::Removed)));
+    assert_eq!(node(1).leaving, Some(DepartureKind::Drain));
+    assert_eq!(managed(1).stopped, Some(DeliberateStop::Drained));
+    assert_eq!(
+        managed(2).removing,
+        Some(RemovalReason::Stopped(DeliberateStop::Removed))
+    );
     assert_eq!(node(5).instance, Some(NodeId::numbered(2)));
     assert_eq!(node(3).instance, None);
 }

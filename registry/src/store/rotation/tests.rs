@@ -7,7 +7,7 @@ use axolotl_common::{
 };
 use axolotl_registry_core::{
     kernel::failover::StorePosition,
-    stored::{StoredEpoch, StoredGenesis, Write},
+    stored::{StoreWrite, StoredEpoch, StoredGenesis},
     types::{
         node::NodeRecord,
         recovery_state::{BallotState, RecoveryIntent, StoreProvenance},
@@ -55,19 +55,19 @@ fn formed() -> (TempDir, Store) {
     let (dir, document) = (tempfile::tempdir().unwrap(), document());
     let mut store = Store::open(&dir.path().join("store")).unwrap();
     let signature = key(FIRST).sign(&document.first_epoch_record().sign_bytes(&document.chain()));
-    let start = Stored::default().next_start(StartId([1; 16]), 5);
+    let start = StoreContents::default().next_start(StartId([1; 16]), 5);
     store
-        .set_lease(BallotState::default().next(start.start()))
+        .set_lease(BallotState::default().next_ballot(start.start()))
         .unwrap();
     for write in [
-        Write::Authority(key(FIRST).public()),
-        Write::Start(start),
-        Write::JoinToken(TokenId::Issued([1; 8])),
-        Write::Nodes(vec![NodeRecord::of_member(
+        StoreWrite::Authority(key(FIRST).public()),
+        StoreWrite::Start(start),
+        StoreWrite::JoinToken(TokenId::Issued([1; 8])),
+        StoreWrite::Nodes(vec![NodeRecord::of_member(
             &document.axolotl().validators[0],
             1,
         )]),
-        Write::Genesis(Box::new(StoredGenesis {
+        StoreWrite::Genesis(Box::new(StoredGenesis {
             document: document.value().clone(),
             hash: None,
             record: document.first_epoch_record().with_signature(signature),
@@ -101,7 +101,7 @@ fn one_write_changes_key_token_and_lease_and_nothing_else() {
         provenance: StoreProvenance::Restored,
         ..BallotState::default()
     };
-    store.write(&Write::Ledger(restored)).unwrap();
+    store.write(&StoreWrite::BallotState(restored)).unwrap();
     let (before, writes, new) = (store.load().unwrap(), store.writes(), appointment(11, 1));
     let installed = Installed {
         key: before.authority,
@@ -112,7 +112,7 @@ fn one_write_changes_key_token_and_lease_and_nothing_else() {
     assert_eq!(store.writes(), writes + 1);
     let join_token = store.join_token().unwrap();
     assert_ne!(join_token, before.join_token);
-    let expected = Stored {
+    let expected = StoreContents {
         authority: Some(new.key),
         join_token,
         ..before
@@ -194,26 +194,26 @@ fn a_pending_record_or_a_recovery_prevents_a_rotation() {
         in_force: Epoch(0),
         pending: Some(Epoch(1)),
     };
-    store.write(&Write::Epoch(epoch)).unwrap();
+    store.write(&StoreWrite::Epoch(epoch)).unwrap();
     assert!(matches!(
         refusal(&mut store, &new, &none),
         RotationError::Pending(Epoch(1))
     ));
-    let open = BallotState::default().with(RecoveryIntent {
+    let open = BallotState::default().with_intent(RecoveryIntent {
         ballot: store.lease().unwrap().unwrap(),
         epoch: Epoch(0),
-        sealing: true,
-        asking: false,
-        consent: false,
+        has_ordered_seal: true,
+        is_counting_unsealed: false,
+        trusts_survivors: false,
         forced: false,
         take_over: false,
     });
     let given_up = BallotState {
-        heal_above: Some(Epoch(0)),
+        abandoned_seal_epoch: Some(Epoch(0)),
         ..BallotState::default()
     };
     for ledger in [open, given_up] {
-        store.write(&Write::Ledger(ledger)).unwrap();
+        store.write(&StoreWrite::BallotState(ledger)).unwrap();
         assert!(matches!(
             refusal(&mut store, &new, &none),
             RotationError::Recovering

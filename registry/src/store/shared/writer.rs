@@ -2,7 +2,9 @@
 
 use std::{sync::mpsc, time::Duration};
 
-use axolotl_registry_core::kernel::failover::{Guard, Revision, StorePosition, Term};
+use axolotl_registry_core::kernel::failover::{
+    EtcdWriteGuard, ReplicaTerm, Revision, StorePosition,
+};
 use tokio::{runtime::Handle, time::sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -82,12 +84,12 @@ impl Writer {
     ) -> Result<TransactionResult, StoreError> {
         let (since, lease_id) = (self.since, self.lease);
         let compare = |guard| match guard {
-            Guard::LeaderSince(revision) => Compare::CreatedAt(LEADER, revision),
-            Guard::LeaderLease(lease) => Compare::LeasedBy(LEADER, lease),
-            Guard::LastWriteAt(revision) => Compare::ModifiedAt(HEAD, revision),
+            EtcdWriteGuard::LeaderKeyCreatedAt(revision) => Compare::CreatedAt(LEADER, revision),
+            EtcdWriteGuard::LeaderLease(lease) => Compare::LeasedBy(LEADER, lease),
+            EtcdWriteGuard::LastWriteAt(revision) => Compare::ModifiedAt(HEAD, revision),
         };
-        let guards = Term {
-            since,
+        let guards = ReplicaTerm {
+            leader_key_revision: since,
             lease_id,
             last_write,
         }

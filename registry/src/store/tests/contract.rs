@@ -7,7 +7,7 @@ use axolotl_common::{
 };
 use axolotl_registry_core::{
     features::history::types::Release, instance::InstanceOrigin, stored::StoredTarget,
-    types::node::Swap,
+    types::node::LostVotesSwap,
 };
 
 use super::*;
@@ -21,7 +21,7 @@ const RESERVATION: &str =
     r#"{"zone":"m1","stage":"held","until_ms":7,"expired":false,"nodes":["node1"],"replicas":3}"#;
 
 /// Returns writes of every kind, of which a store refuses four.
-fn writes() -> Vec<Write> {
+fn writes() -> Vec<StoreWrite> {
     let chain = ChainRef {
         id: ChainId(7),
         genesis: Hash([7; 32]),
@@ -118,72 +118,74 @@ fn writes() -> Vec<Write> {
         reporter: NodeId::numbered(1),
     };
     let small = [
-        Write::Start(record(1)),
-        Write::Authority(authority.public()),
-        Write::Authority(PublicKey([1; 32])),
-        Write::ForeignGenesis(Hash([5; 32])),
-        Write::Genesis(genesis.clone()),
-        Write::Genesis(genesis),
-        Write::Shutdown(true),
-        Write::Nodes(vec![node(1), node(2)]),
-        Write::Managed(vec![managed(1), managed(2), managed(10)]),
-        Write::Forget {
+        StoreWrite::Start(record(1)),
+        StoreWrite::Authority(authority.public()),
+        StoreWrite::Authority(PublicKey([1; 32])),
+        StoreWrite::ForeignGenesis(Hash([5; 32])),
+        StoreWrite::Genesis(genesis.clone()),
+        StoreWrite::Genesis(genesis),
+        StoreWrite::Shutdown(true),
+        StoreWrite::Nodes(vec![node(1), node(2)]),
+        StoreWrite::ManagedNodes(vec![managed(1), managed(2), managed(10)]),
+        StoreWrite::ForgetNode {
             managed: NodeId::numbered(2),
             node: Some(NodeId::numbered(1)),
         },
-        Write::HighestNumber(10),
-        Write::Keep(kept(2)),
-        Write::Keep(kept(3)),
-        Write::Erased(NodeId::numbered(2)),
-        Write::Equivocation(Box::new(equivocation)),
-        Write::Swap(Swap {
+        StoreWrite::HighestNumber(10),
+        StoreWrite::RetainedData(kept(2)),
+        StoreWrite::RetainedData(kept(3)),
+        StoreWrite::DataErased(NodeId::numbered(2)),
+        StoreWrite::Equivocation(Box::new(equivocation)),
+        StoreWrite::LostVotesSwap(LostVotesSwap {
             replaced: PublicKey([1; 32]),
             incarnation: 3,
             successor: PublicKey([2; 32]),
             at_ms: 7,
         }),
-        Write::Target(target),
-        Write::Observers(2),
-        Write::SeenReleases(serde_json::from_str(r#"{"baseline":"a:1","settled":"a:2"}"#).unwrap()),
-        Write::AcceptedLoss(
+        StoreWrite::ValidatorTarget(target),
+        StoreWrite::Observers(2),
+        StoreWrite::SeenReleases(
+            serde_json::from_str(r#"{"baseline":"a:1","settled":"a:2"}"#).unwrap(),
+        ),
+        StoreWrite::AcceptedLoss(
             axolotl_registry_core::features::history::types::AcceptedLoss {
                 blocks: axolotl_common::BlockRanges::of(Height(1), Height(9)),
                 restart: Epoch(3),
             },
         ),
-        Write::Maintenance(serde_json::from_str(RESERVATION).unwrap()),
-        Write::Floor(serde_json::from_str(FLOOR).unwrap()),
-        Write::Maintenance(None),
-        Write::Maintenance(serde_json::from_str(RESERVATION).unwrap()),
-        Write::Epoch(epoch(0)),
-        Write::Record {
+        StoreWrite::Maintenance(serde_json::from_str(RESERVATION).unwrap()),
+        StoreWrite::HistoryFloor(serde_json::from_str(FLOOR).unwrap()),
+        StoreWrite::Maintenance(None),
+        StoreWrite::Maintenance(serde_json::from_str(RESERVATION).unwrap()),
+        StoreWrite::Epoch(epoch(0)),
+        StoreWrite::Record {
             signed: signed(1),
             epoch: epoch(1),
         },
-        Write::Record {
+        StoreWrite::Record {
             signed: signed(1),
             epoch: epoch(9),
         },
-        Write::Learned {
+        StoreWrite::LearnedRecord {
             signed: signed(1),
             epoch: epoch(0),
         },
-        Write::Ledger(ledger(ballot(2))),
-        Write::Statement(statement(1)),
-        Write::Statement(statement(2)),
-        Write::RecoveryRecord {
+        StoreWrite::BallotState(ledger(ballot(2))),
+        StoreWrite::Statement(statement(1)),
+        StoreWrite::Statement(statement(2)),
+        StoreWrite::RecoveryRecord {
             ballot: ballot(1),
             signed: signed(2),
             epoch: epoch(2),
         },
-        Write::RecoveryRecord {
+        StoreWrite::RecoveryRecord {
             ballot: ballot(2),
             signed: signed(2),
             epoch: epoch(2),
         },
-        Write::TakeOver {
+        StoreWrite::TakeOver {
             starts: vec![record(2), record(300)],
-            ledger: ledger(ballot(3)),
+            ballot_state: ledger(ballot(3)),
         },
     ];
     // Beyond the bytes and the operations of one transaction in etcd; then the value shrinks again.
@@ -192,13 +194,13 @@ fn writes() -> Vec<Write> {
             start: start(counter, 1),
             attempt: 1,
         });
-        Write::Ledger(BallotState {
+        StoreWrite::BallotState(BallotState {
             ballots: ballots.collect(),
             ..BallotState::default()
         })
     };
     let large = [
-        Write::Nodes((1..=255).map(node).collect()),
+        StoreWrite::Nodes((1..=255).map(node).collect()),
         with_ballots(25_000),
         with_ballots(1),
     ];
@@ -208,7 +210,7 @@ fn writes() -> Vec<Write> {
 /// Checks a backend. Each call of `open` returns the same store, as a new process would find it.
 pub(super) fn check(mut open: impl FnMut() -> Store) {
     let mut store = open();
-    let (mut expected, mut refused) = (Stored::default(), 0);
+    let (mut expected, mut refused) = (StoreContents::default(), 0);
     for (index, write) in writes().iter().enumerate() {
         match (store.write(write), expected.write(write)) {
             (Ok(()), Ok(())) => {}

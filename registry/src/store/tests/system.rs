@@ -94,7 +94,7 @@ fn only_the_newest_term_writes_and_a_large_batch_is_atomic() {
     old.confirm_writer().unwrap();
     // Deposed, although the successor has not written yet.
     fixture.elect();
-    let refused = old.write(&Write::HighestNumber(1));
+    let refused = old.write(&StoreWrite::HighestNumber(1));
     assert!(matches!(refused, Err(StoreError::Deposed)), "{refused:?}");
     let paused = fixture.open();
     fixture.elect();

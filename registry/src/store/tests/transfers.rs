@@ -22,7 +22,9 @@ fn of_chain(home: &TempDir, name: &str) -> Store {
         hash: None,
         record: record.sign(&chain, &KeyPair::from_seed(&[9; 32])),
     };
-    store.write(&Write::Genesis(Box::new(genesis))).unwrap();
+    store
+        .write(&StoreWrite::Genesis(Box::new(genesis)))
+        .unwrap();
     let start = begin_start(&mut store, StartId([1; 16]), 5).start();
     store.set_lease(Ballot { start, attempt: 0 }).unwrap();
     store
@@ -57,7 +59,7 @@ fn a_store_returns_with_its_later_writes_and_overwrites_no_other_chain() {
     let home = tempfile::tempdir().unwrap();
     let (mut first, mut away) = (of_chain(&home, "first"), empty(&home, "away"));
     transfer(&mut first, &mut away).unwrap();
-    away.write(&Write::HighestNumber(9)).unwrap();
+    away.write(&StoreWrite::HighestNumber(9)).unwrap();
     // Repeating a finished move changes nothing.
     transfer(&mut first, &mut away).unwrap();
 

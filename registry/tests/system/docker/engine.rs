@@ -13,7 +13,7 @@ use std::{
 
 use axolotl_common::{KeyPair, NodeId, tokens::TokenKey};
 use axolotl_registry::runtime::{
-    Exit, Instance, ListedInstance, Runtime, RuntimeChange, SpawnSpec, change_queue,
+    Instance, InstanceExit, ListedInstance, Runtime, RuntimeChange, SpawnSpec, change_queue,
 };
 use axolotl_registry_docker::{DockerOptions, DockerRuntime};
 use axolotl_registry_server::{config::DockerFilterArgs, docker_filter};
@@ -107,8 +107,8 @@ pub(crate) fn spec(number: u64) -> SpawnSpec {
         leader: false,
         observer: false,
         archive: false,
-        home: None,
-        reserved: None,
+        home_machine: None,
+        reserved_zone: None,
         zones: Vec::new(),
         release: None,
     }
@@ -147,7 +147,7 @@ impl Bench {
             heard,
             proxy,
         };
-        bench.hear(|c| *c == RuntimeChange::Look).await;
+        bench.hear(|c| *c == RuntimeChange::Relist).await;
         bench
     }
 
@@ -172,7 +172,7 @@ impl Bench {
         let (changes, heard) = change_queue();
         self.heard = heard;
         self.runtime = DockerRuntime::new(self.options.clone(), changes);
-        self.hear(|c| *c == RuntimeChange::Look).await;
+        self.hear(|c| *c == RuntimeChange::Relist).await;
     }
 
     pub(crate) fn proxy(&self) -> &Proxy {
@@ -240,7 +240,7 @@ impl Bench {
     }
 
     /// Waits for the end of an instance.
-    pub(crate) async fn ended(&mut self, instance: &Instance) -> Exit {
+    pub(crate) async fn ended(&mut self, instance: &Instance) -> InstanceExit {
         let change = self
             .hear(|c| matches!(c, RuntimeChange::Ended { token, .. } if *token == instance.token))
             .await;

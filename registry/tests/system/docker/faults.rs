@@ -7,7 +7,7 @@ use std::{
 
 use axolotl_common::registry_api::RuntimeInfo;
 use axolotl_registry::runtime::{
-    Crash, Exit, Machine, NodeFile, Runtime, RuntimeChange, change_queue,
+    CrashCause, InstanceExit, Machine, NodeFile, Runtime, RuntimeChange, change_queue,
 };
 use axolotl_registry_docker::{DockerEngines, DockerOptions, DockerRuntime};
 use tokio::net::UnixListener;
@@ -83,7 +83,7 @@ async fn what_a_killed_registry_left_half_made_is_used_or_removed() {
     bench.half_made("node5");
     let found = bench.found(5).await;
     assert!(
-        found.ended == Some(Exit::Crash(Crash::NeverStarted)),
+        found.ended == Some(InstanceExit::Crash(CrashCause::NeverStarted)),
         "{found:?}"
     );
     let instance = bench.runtime.spawn(&spec(5)).await.unwrap();
@@ -201,9 +201,9 @@ async fn after_an_outage_everything_is_looked_at_and_reported() {
     docker(&["kill", &bench.name("node5")]);
     bench.proxy().mend();
     // A short outage loses nothing: the engine reports what was missed.
-    assert_eq!(bench.ended(&instance).await, Exit::Clean);
-    bench.hear(|c| *c == RuntimeChange::Look).await;
-    assert_eq!(bench.found(5).await.ended, Some(Exit::Clean));
+    assert_eq!(bench.ended(&instance).await, InstanceExit::Clean);
+    bench.hear(|c| *c == RuntimeChange::Relist).await;
+    assert_eq!(bench.found(5).await.ended, Some(InstanceExit::Clean));
     let again = bench.runtime.spawn(&spec(5)).await.unwrap();
     assert_eq!(again.token, instance.token);
 }
@@ -224,7 +224,9 @@ async fn a_full_volume_is_a_failed_start() {
     ]);
     let instance = bench.runtime.spawn(&spec(5)).await.unwrap();
     match bench.ended(&instance).await {
-        Exit::Crash(Crash::StartFailed { fault }) => assert_eq!(fault.code, "disk_full"),
+        InstanceExit::Crash(CrashCause::StartFailed { fault }) => {
+            assert_eq!(fault.code, "disk_full");
+        }
         other => panic!("{other:?}"),
     }
 }

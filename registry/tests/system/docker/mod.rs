@@ -9,7 +9,9 @@ use std::{
 };
 
 use axolotl_common::{NodeId, registry_api::RuntimeInfo};
-use axolotl_registry::runtime::{Crash, Exit, InstanceOrigin, Runtime, RuntimeChange, SpawnSpec};
+use axolotl_registry::runtime::{
+    CrashCause, InstanceExit, InstanceOrigin, Runtime, RuntimeChange, SpawnSpec,
+};
 use engine::{Bench, IMAGE, docker, pause, spec};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -61,8 +63,8 @@ async fn a_node_is_started_found_stopped_started_again_and_removed() {
     assert!(refused.contains("runs"), "{refused}");
 
     bench.runtime.stop(&first).await.unwrap();
-    assert_eq!(bench.ended(&first).await, Exit::Clean);
-    assert_eq!(bench.found(5).await.ended, Some(Exit::Clean));
+    assert_eq!(bench.ended(&first).await, InstanceExit::Clean);
+    assert_eq!(bench.found(5).await.ended, Some(InstanceExit::Clean));
     bench.runtime.stop(&first).await.unwrap();
 
     let second = bench.runtime.spawn(&spec(5)).await.unwrap();
@@ -101,7 +103,7 @@ async fn crash_stop_kill_and_removal_are_distinguished() {
     let pid = docker(&["inspect", "-f", "{{.State.Pid}}", &name]);
     engine::run("kill", &["-9", &pid]);
     let exit = bench.ended(&instance).await;
-    assert_eq!(exit, Exit::Crash(Crash::Signal { signal: 9 }));
+    assert_eq!(exit, InstanceExit::Crash(CrashCause::Signal { signal: 9 }));
     assert_eq!(bench.found(5).await.ended, Some(exit));
 
     docker(&["start", &name]);
@@ -114,21 +116,24 @@ async fn crash_stop_kill_and_removal_are_distinguished() {
         (instance.token.clone(), None)
     );
     docker(&["kill", &name]);
-    assert_eq!(bench.ended(&instance).await, Exit::Clean);
+    assert_eq!(bench.ended(&instance).await, InstanceExit::Clean);
 
     docker(&["start", &name]);
     // A signal that a node does not end by explains no later crash.
     docker(&["kill", "--signal", "HUP", &name]);
     let pid = docker(&["inspect", "-f", "{{.State.Pid}}", &name]);
     engine::run("kill", &["-9", &pid]);
-    assert!(matches!(bench.ended(&instance).await, Exit::Crash(_)));
+    assert!(matches!(
+        bench.ended(&instance).await,
+        InstanceExit::Crash(_)
+    ));
 
     docker(&["start", &name]);
     docker(&["stop", &name]);
     bench
         .hear(|c| matches!(c, RuntimeChange::Signalled { token, .. } if *token == instance.token))
         .await;
-    assert_eq!(bench.ended(&instance).await, Exit::Clean);
+    assert_eq!(bench.ended(&instance).await, InstanceExit::Clean);
     docker(&["rm", &name]);
     bench
         .hear(|c| matches!(c, RuntimeChange::Removed { token, .. } if *token == instance.token))
@@ -136,7 +141,10 @@ async fn crash_stop_kill_and_removal_are_distinguished() {
 
     // Its volume stays, and the next container is made on it.
     let volumes = bench.volumes();
-    assert_eq!(bench.found(5).await.ended, Some(Exit::Crash(Crash::Gone)));
+    assert_eq!(
+        bench.found(5).await.ended,
+        Some(InstanceExit::Crash(CrashCause::Gone))
+    );
     let next = bench.runtime.spawn(&spec(5)).await.unwrap();
     assert_ne!(next.token, instance.token);
     assert_eq!(bench.volumes(), volumes);
@@ -155,7 +163,7 @@ async fn a_paused_container_runs_and_can_be_stopped() {
         "{:?}",
         begin.elapsed()
     );
-    assert_eq!(bench.ended(&instance).await, Exit::Clean);
+    assert_eq!(bench.ended(&instance).await, InstanceExit::Clean);
     bench.runtime.remove(&instance.node).await.unwrap();
     assert_eq!(bench.containers(), "");
 }
@@ -182,10 +190,10 @@ async fn containers_of_others_are_started_again_but_never_removed() {
     let mut bench = Bench::new().await;
     bench.given("node2");
     let found = bench.found(2).await;
-    assert_eq!(found.origin, InstanceOrigin::Given);
+    assert_eq!(found.origin, InstanceOrigin::External);
     assert_eq!(found.ended, None);
     docker(&["stop", "-t", "2", &bench.name("node2")]);
-    assert_eq!(bench.ended(&found.instance).await, Exit::Clean);
+    assert_eq!(bench.ended(&found.instance).await, InstanceExit::Clean);
     bench.runtime.remove(&NodeId::numbered(2)).await.unwrap();
     let again = bench.runtime.spawn(&spec(2)).await.unwrap();
     assert_eq!(again.token, found.instance.token);
@@ -242,7 +250,7 @@ async fn a_container_of_others_is_made_again_with_the_image_of_an_upgrade() {
         assert_eq!(seen("{{.Image}}"), image);
         assert_eq!(seen("{{.Config.Env}}"), environment);
         assert_eq!(bench.containers(), name, "nothing else is left");
-        assert_eq!(bench.found(2).await.origin, InstanceOrigin::Given);
+        assert_eq!(bench.found(2).await.origin, InstanceOrigin::External);
     }
     let none = bench.runtime.find_release("axolotl-node:none").await;
     assert_eq!(none.unwrap_err().fault.code(), "engine_no_image");
@@ -257,7 +265,7 @@ async fn through_the_filter_a_registry_does_its_work_and_nothing_else() {
         .hear(|c| matches!(c, RuntimeChange::Started(f) if f.instance == first))
         .await;
     bench.runtime.stop(&first).await.unwrap();
-    assert_eq!(bench.ended(&first).await, Exit::Clean);
+    assert_eq!(bench.ended(&first).await, InstanceExit::Clean);
     assert!(bench.runtime.remove(&node).await.unwrap());
     bench.runtime.destroy_key(&node).await.unwrap();
     let volume = bench.volumes();

@@ -202,7 +202,7 @@ async fn all_accept_start(cluster: &Cluster, counter: u64) -> anyhow::Result<()>
     wait::until("all to accept the registry", AGAIN, async || {
         for label in cluster.validators().await? {
             let stored = DataDir::record_in(&cluster.node_data(&label), "promises")?;
-            let met = decode_promises(&stored.context("no promises yet")?)?.met;
+            let met = decode_promises(&stored.context("no promises yet")?)?.accepted_start;
             ensure!(
                 met.is_some_and(|start| start.counter == counter),
                 "{label} has seen {met:?}"

@@ -5,7 +5,9 @@ use std::{cell::Cell, path::PathBuf, sync::Arc};
 use axolotl_archive::{
     Archive, ArchiveError, Base, Catalog, Credentials, SegmentWriter, Store, Verifier, WriteError,
 };
-use axolotl_chain::{BlockFeed, Chain, Frame, Holdings, RawBlock, StorageOptions, Timelines};
+use axolotl_chain::{
+    BlockFeed, BlockFeedFrame, Chain, Holdings, RawBlock, StorageOptions, Timelines,
+};
 use axolotl_common::Height;
 use axolotl_service::backup_url::BackupUrl;
 use tempfile::TempDir;
@@ -29,7 +31,7 @@ pub(crate) fn feed(chain: &Chain, from: Height) -> Vec<RawBlock> {
     let (mut feed, mut blocks) = (BlockFeed::new(chain.clone(), from), Vec::new());
     while !feed.is_at_head() {
         let bytes = feed.next_frame().unwrap();
-        let frame = Frame::read(&mut &bytes[..]).unwrap().unwrap();
+        let frame = BlockFeedFrame::read(&mut &bytes[..]).unwrap().unwrap();
         blocks.extend(frame.blocks.into_iter().map(RawBlock::from));
     }
     blocks

@@ -6,7 +6,9 @@ use axolotl_archive::{
     Archive, ArchiveError, Base, Damage, Pack, PackWriter, WriteError, forget_lost_packs,
     read_pack, record_packs, retain,
 };
-use axolotl_chain::{BlockFeed, BlockResults, Chain, FollowFault, Frame, RawBlock, Replacement};
+use axolotl_chain::{
+    BlockFeed, BlockFeedFrame, BlockResults, Chain, FollowFault, RawBlock, UnverifiedBlock,
+};
 use axolotl_common::{BlockRanges, Height};
 
 use crate::{
@@ -26,7 +28,7 @@ fn history(chain: &Chain, from: Height) -> Vec<(RawBlock, Option<BlockResults>)>
     while !feed.is_at_head() {
         let bytes = feed.next_frame().unwrap();
         let stream = &mut &bytes[..];
-        let blocks = Frame::read(stream).unwrap().unwrap().blocks;
+        let blocks = BlockFeedFrame::read(stream).unwrap().unwrap().blocks;
         let mut results = BlockResults::read(stream).unwrap().unwrap().into_iter();
         all.extend(
             blocks
@@ -69,7 +71,7 @@ fn check(fixture: &Fixture, chain: &Chain, packs: &[Pack]) {
         .flat_map(|pack| read_pack(&fixture.archive, pack).unwrap())
     {
         assert_eq!(
-            Replacement::read(chain, block.proof.height()).unwrap(),
+            UnverifiedBlock::read(chain, block.proof.height()).unwrap(),
             Some(block)
         );
     }
@@ -266,7 +268,7 @@ async fn other_receipts_are_not_packed() {
         assert!(
             matches!(
                 error,
-                WriteError::Unproven(FollowFault::OtherReceipts(Height(3)))
+                WriteError::Unproven(FollowFault::ReceiptsMismatch(Height(3)))
             ),
             "{error}"
         );
@@ -277,7 +279,7 @@ async fn other_receipts_are_not_packed() {
 #[test]
 fn a_stream_of_an_earlier_release_has_no_results() {
     for is_at_head in [false, true] {
-        let frame = Frame {
+        let frame = BlockFeedFrame {
             is_at_head,
             blocks: Vec::new(),
         }

@@ -255,7 +255,7 @@ async fn only_the_next_final_block_is_stored() {
     }
     let error = offer(feed(chain, Height(4)).remove(0).proof);
     assert!(
-        matches!(error, WriteError::Unproven(FollowFault::OtherProof(_))),
+        matches!(error, WriteError::Unproven(FollowFault::ProofMismatch(_))),
         "{error}"
     );
     let error = writer.take(feed(chain, Height(5)).remove(0)).unwrap_err();

@@ -104,7 +104,7 @@ fn abandoned() -> Position {
 }
 
 /// Returns the disks of nodes 1, 2 and so on.
-fn disks_of(fates: &[Fate], moves_seat: bool) -> Vec<Disk> {
+fn disks_of(fates: &[Fate], moves_seat: bool) -> Vec<SurvivingDisk> {
     let disk = |(node, fate): (u8, Fate)| {
         let Member {
             public_key,
@@ -130,7 +130,7 @@ fn disks_of(fates: &[Fate], moves_seat: bool) -> Vec<Disk> {
             offline_keys: None,
             appointment: None,
         };
-        Disk {
+        SurvivingDisk {
             name: node.to_string(),
             is_in_site: fate != Elsewhere,
             flaw: None,
@@ -145,7 +145,7 @@ fn disks_of(fates: &[Fate], moves_seat: bool) -> Vec<Disk> {
 }
 
 /// Chooses beside an archive that has the last block.
-fn chosen(disks: &[Disk], has_registry: bool) -> Procedure {
+fn chosen(disks: &[SurvivingDisk], has_registry: bool) -> Procedure {
     choose(disks, &position(LAST, false), Height(LAST), has_registry)
 }
 
@@ -335,7 +335,7 @@ impl World {
     fn plan(&self, mutant: Mutant) -> (Procedure, Position) {
         let mut disks = disks_of(&self.fates, self.moves_seat);
         let archived = self.archive.map(|height| position(height, self.moves_seat));
-        let copies = disks.iter().map(Disk::position).chain(&archived);
+        let copies = disks.iter().map(SurvivingDisk::position).chain(&archived);
         let best = match mutant {
             Mutant::RankedByHeight => copies.max_by_key(|copy| copy.height),
             _ => copies.max_by_key(|copy| rank(copy)),
@@ -481,7 +481,7 @@ fn disks_that_lack_their_own_signed_votes_do_not_count_as_survivors() {
                 seen: certificate.precommits().filter(|_| fate == Head).collect(),
             });
         }
-        cross_check(&mut disks, &end, None);
+        detect_flaws(&mut disks, &end, None);
         assert_eq!(chosen(&disks, true), expected, "{fates:?}");
     }
 }

@@ -3,7 +3,7 @@ mod search;
 use super::*;
 use crate::{
     keys::KeyPasswordArgs,
-    restore::{report::Report, sources::HistorySources},
+    restore::{report::RestoreReport, sources::HistorySources},
     snapshot::{
         disk,
         tests::{HIGH_ORIGIN, Workdir},
@@ -14,16 +14,16 @@ use crate::{
 async fn a_restart_refuses_heights_below_the_origin_and_expects_no_history_there() {
     let place = Workdir::above(HIGH_ORIGIN, 3);
     let state = disk::inspect(&place.path("node"), &KeyPasswordArgs::default()).await;
-    let disk = Disk {
+    let disk = SurvivingDisk {
         name: "node1".to_owned(),
         is_in_site: false,
         flaw: None,
         state: state.unwrap(),
     };
     let best = disk.position().clone();
-    let mut survey = Survey {
+    let mut survey = RestoreSurvey {
         disks: vec![disk],
-        ..Survey::default()
+        ..RestoreSurvey::default()
     };
     let below = Height(HIGH_ORIGIN.height().0 - 1);
     let refusal = restart_from(&mut survey, &best, below).err().unwrap();
@@ -33,10 +33,10 @@ async fn a_restart_refuses_heights_below_the_origin_and_expects_no_history_there
         "{text}"
     );
 
-    let lacks_history = |survey: &mut Survey| {
+    let lacks_history = |survey: &mut RestoreSurvey| {
         let plan = restart_from(survey, &best, best.height).unwrap();
         let history = HistorySources::of(survey, &plan);
-        Report::new(survey, &plan, &history, Vec::new())
+        RestoreReport::new(survey, &plan, &history, Vec::new())
             .text()
             .contains("History")
     };

@@ -243,8 +243,8 @@ fn omitted_security_spare_and_history_settings_are_reported() {
     ];
     let saved = save(&had);
     assert_eq!(
-        lacking(&saved, &sources(&[("SPARE_NODES", "0")])),
+        omitted_settings(&saved, &sources(&[("SPARE_NODES", "0")])),
         [GATEWAY_TOKEN, TOKEN, "SPARE_NODES", "STATE_HISTORY"]
     );
-    assert!(lacking(&saved, &sources(&had[..3])).is_empty());
+    assert!(omitted_settings(&saved, &sources(&had[..3])).is_empty());
 }

@@ -4,7 +4,7 @@ use anyhow::Context;
 use axolotl_chain::Holdings;
 use axolotl_common::{NodeId, membership::RecordKind};
 use axolotl_registry::store::{self, Store};
-use axolotl_registry_core::stored::{Stored, StoredTarget, Write};
+use axolotl_registry_core::stored::{StoreContents, StoreWrite, StoredTarget};
 use axolotl_settings::{Role, SettingsFile, Sources};
 
 use super::project::{Compose, SERVICES};
@@ -31,7 +31,8 @@ pub(super) fn record(staging: &Staging, args: &Startup, compose: &Compose) -> an
     if nodes == 1 {
         compose.keep("MIN_NODES", "1")?;
     }
-    let has_target = args.nodes.is_some() || stored.target.is_some() || is_given("TARGET_NODES");
+    let has_target =
+        args.nodes.is_some() || stored.validator_target.is_some() || is_given("TARGET_NODES");
     let first = staging.node(&NodeId::numbered(1));
     if nodes == SERVICES && !has_target && first.exists() {
         // No block has the restart's record yet, so these are the lost validators.
@@ -39,14 +40,17 @@ pub(super) fn record(staging: &Staging, args: &Startup, compose: &Compose) -> an
         let target = holdings.position.validators.len();
         if target > nodes {
             let setting = StoredTarget::NEXT_SETTING;
-            store.write(&Write::Target(StoredTarget { target, setting }))?;
+            store.write(&StoreWrite::ValidatorTarget(StoredTarget {
+                target,
+                setting,
+            }))?;
         }
     }
     Ok(())
 }
 
 /// Returns the number of validators at the latest restart, or else in the genesis.
-fn first_validators(stored: &Stored) -> anyhow::Result<usize> {
+fn first_validators(stored: &StoreContents) -> anyhow::Result<usize> {
     let mut records = stored.records.values().map(|signed| &signed.record);
     let restart = records.rfind(|record| record.kind == RecordKind::Restart);
     let genesis = stored

@@ -84,7 +84,7 @@ fn a_parameter_change_in_an_adopted_block_takes_effect_at_its_scheduled_height()
         let record = sign(&chain, draft, &[2, 3, 6]);
         let adopted = activated(chain.recovery().activate(&record, None)).unwrap();
         assert_eq!(adopted.block.record().unwrap().record.number, Epoch(2));
-        assert_eq!(chain.head().place(), (4, Epoch(5)));
+        assert_eq!(chain.head().height_and_epoch(), (4, Epoch(5)));
         assert_goes_on(dir.path(), chain, first, &[2, 3, 6]);
     }
 }
@@ -101,13 +101,16 @@ fn a_scheduled_parameter_change_survives_an_earlier_recovery() {
         chain.append(carrier, certificate).unwrap();
         chain.publish().unwrap();
         grow_by(&chain, head, &[1, 2, 3]);
-        assert_eq!(chain.head().place(), (head, Epoch(2)));
+        assert_eq!(chain.head().height_and_epoch(), (head, Epoch(2)));
 
         let (block, lock) = locked(&chain, Vec::new(), None);
         let draft = two_survive(&chain, 5, adopts.then_some(lock));
         let record = sign(&chain, draft, &[1, 2, 6]);
         activated(chain.recovery().activate(&record, Some(&block)));
-        assert_eq!(chain.head().place(), (head + u64::from(adopts), Epoch(5)));
+        assert_eq!(
+            chain.head().height_and_epoch(),
+            (head + u64::from(adopts), Epoch(5))
+        );
         assert_goes_on(dir.path(), chain, FIRST, &[1, 2, 6]);
     }
 }

@@ -216,6 +216,6 @@ fn an_adopted_block_must_match_the_record_and_execute_correctly() {
             "{staged}"
         );
     }
-    assert_eq!(chain.head().place(), (3, Epoch(0)));
+    assert_eq!(chain.head().height_and_epoch(), (3, Epoch(0)));
     activated(chain.recovery().activate(&record, Some(&block)));
 }

@@ -11,7 +11,7 @@ fn open_guarded(dir: &Path) -> Chain {
         keys: [91, 92, 93].map(|seed| key(seed).public()).into(),
         threshold: 2,
     });
-    Chain::open(dir, spec, diff, options(NEVER), &mut |_: Replay| {}).unwrap()
+    Chain::open(dir, spec, diff, options(NEVER), &mut |_: ReplayProgress| {}).unwrap()
 }
 
 /// Signs a record as an authority that the offline keys have appointed.
@@ -34,7 +34,7 @@ pub(super) fn by_successor(chain: &Chain, generation: u64, record: EpochRecord) 
 #[test]
 fn the_newest_authority_generation_survives_replay_checkpoints_and_state_sync() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let generation = |chain: &Chain| chain.head().generation;
+    let generation = |chain: &Chain| chain.head().authority_generation;
     let peer = open_guarded(peer_dir.path());
     grow_by(&peer, 2, &[1, 2, 3]);
     plan(&peer, 1, [1, 2, 3, 8], &[1, 2, 3]);

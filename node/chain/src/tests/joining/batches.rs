@@ -23,7 +23,7 @@ proptest! {
         let peer = open_four(peer_dir.path(), options(NEVER));
         grow_by(&peer, 60, &[1, 2, 3]);
         peer.close().unwrap();
-        let base = peer.inner.layers.base();
+        let base = peer.shared.layers.base();
         let chain = open_four(dir.path(), StorageOptions { copy_batch_bytes, ..options(NEVER) });
         let (mut copy, mut open) = (begin(&peer, &chain), Vec::new());
         for (which, is_interrupted) in steps {
@@ -44,7 +44,7 @@ proptest! {
             }
         }
         for check in open {
-            copy.give_back(check.request().clone());
+            copy.requeue(check.request().clone());
         }
         copy_parts(&mut copy, &peer, usize::MAX);
         prop_assert!(chain.state_sync().adopt(copy).unwrap());

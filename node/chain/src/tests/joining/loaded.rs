@@ -25,7 +25,7 @@ fn use_gas(chain: &Chain, gas: u64) {
 /// first request may have started is written: a slow disk outlasts that request.
 fn replayed(peer: &Chain, wanted: Option<Height>) -> u64 {
     ask(peer, &SnapshotRequest::Head(wanted));
-    peer.inner.checkpointer.lock().join().unwrap();
+    peer.shared.checkpointer.lock().join().unwrap();
     match ask(peer, &SnapshotRequest::Head(wanted)) {
         Some(SnapshotAnswer::Head(block)) => peer.head().height().0 - block.proof.height().0,
         other => panic!("{other:?}"),
@@ -47,7 +47,7 @@ fn after_heavy_load_a_joining_node_gets_a_fresh_checkpoint_at_most_once_per_inte
     assert_eq!(peer.stats().checkpoint, 2);
 
     assert_eq!(replayed(&peer, None), 0);
-    assert_eq!(peer.inner.layers.gas_above_base(), 0);
+    assert_eq!(peer.shared.layers.gas_above_base(), 0);
     let written = peer.head().height().0;
     use_gas(&peer, MAX_REPLAYED_GAS);
     assert_eq!(replayed(&peer, None), above(written), "one in an interval");

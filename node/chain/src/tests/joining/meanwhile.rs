@@ -38,7 +38,7 @@ fn state_sync_completes_while_the_peer_checkpoints_prunes_and_changes_validators
     advance(&peer, head, &[1, 2, 8]);
     peer.close().unwrap();
     // Without the copy all blocks but the last thousand would go.
-    prune_blocks(&peer, MIN_BLOCKS, Height(u64::MAX)).unwrap();
+    prune_blocks(&peer, MIN_RETAINED_BLOCKS, Height(u64::MAX)).unwrap();
     let oldest = peer.oldest_block();
     assert!((Height(2)..=Height(BEGUN)).contains(&oldest), "{oldest}");
 

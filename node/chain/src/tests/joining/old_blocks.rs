@@ -12,9 +12,9 @@ use axolotl_storage::block_log::{decode_receipts, encode_receipts};
 
 use super::*;
 use crate::{
-    Requester,
-    serve::Served,
-    stored::{KeptBlocks, StoredHistory, StoredRequest},
+    StateSyncRequester,
+    serve::ServedCheckpoints,
+    stored::{StoppedNodeBlocks, StoredHistory, StoredRequest},
 };
 
 fn joined() -> (Chain, Chain, [tempfile::TempDir; 2]) {
@@ -28,11 +28,11 @@ fn joined() -> (Chain, Chain, [tempfile::TempDir; 2]) {
     (peer, chain, dirs)
 }
 
-fn older(peer: &Chain) -> Vec<Replacement> {
+fn older(peer: &Chain) -> Vec<UnverifiedBlock> {
     (1..SERVED).map(|height| given(peer, height)).collect()
 }
 
-fn forge(block: &mut Replacement) {
+fn forge(block: &mut UnverifiedBlock) {
     if let BlockProof::Certificate(certificate) = &mut block.proof {
         certificate.signatures[1].1.0[7] ^= 1;
     }
@@ -64,7 +64,7 @@ fn a_forged_certificate_that_backfill_missed_is_detected_on_use_and_repaired() {
     // Written past backfill, whose random sample might meet it.
     let stored = chain.block(height).unwrap().unwrap();
     chain
-        .inner
+        .shared
         .log_block(
             &stored.block,
             &forged.block,
@@ -80,7 +80,7 @@ fn a_forged_certificate_that_backfill_missed_is_detected_on_use_and_repaired() {
         chain.unverified_blocks(height, 1, 1).unwrap()[0].proof,
         forged.proof
     );
-    assert!(chain.repairs().damaged().borrow().is_empty());
+    assert!(chain.repairs().subscribe_damaged().borrow().is_empty());
     assert_eq!(
         chain.raw_blocks(Height(95), 10, usize::MAX).unwrap().len(),
         5
@@ -97,18 +97,18 @@ fn a_forged_certificate_that_backfill_missed_is_detected_on_use_and_repaired() {
     );
     assert_eq!(
         Scrub::at(chain.clone(), height).step().unwrap(),
-        Scrubbed::Damaged(height)
+        BlockScrubOutcome::Damaged(height)
     );
     assert!(chain.repairs().repair(height, &forged).is_err());
 
-    let without_receipts = Replacement {
+    let without_receipts = UnverifiedBlock {
         receipts: None,
         ..given(&peer, 100)
     };
     chain.repairs().repair(height, &without_receipts).unwrap();
     check_all(&chain, &peer);
     assert_eq!(
-        chain.inner.blocks.marks().unverified_below(),
+        chain.shared.block_log.marks().unverified_below(),
         Height(SERVED)
     );
     chain
@@ -116,7 +116,7 @@ fn a_forged_certificate_that_backfill_missed_is_detected_on_use_and_repaired() {
         .export(&mut Vec::new(), true, &mut |_| {})
         .unwrap();
     assert_eq!(
-        chain.inner.blocks.marks().unverified_below(),
+        chain.shared.block_log.marks().unverified_below(),
         Height(1),
         "they are verified once"
     );
@@ -163,11 +163,11 @@ fn the_scrub_marks_blocks_that_an_earlier_release_stored_without_receipts() {
     fill(&chain, &peer, 1);
     let (stored, raw) = (chain.block(Height(7)).unwrap().unwrap(), given(&peer, 7));
     chain
-        .inner
+        .shared
         .log_block(&stored.block, &raw.block, &raw.proof, None)
         .unwrap();
     let mut scrub = Scrub::new(chain.clone());
-    while scrub.step().unwrap() != Scrubbed::End {}
+    while scrub.step().unwrap() != BlockScrubOutcome::End {}
     assert_eq!(chain.repairs().without_receipts(), one(7));
 }
 
@@ -204,8 +204,8 @@ fn backfill_refuses_a_wrong_contract_address_and_senders_are_recovered_on_read()
     backfill.add(&[given(&peer, 1)]).unwrap();
     assert!(
         chain
-            .inner
-            .blocks
+            .shared
+            .block_log
             .read(Height(1))
             .unwrap()
             .unwrap()
@@ -238,7 +238,7 @@ fn the_data_of_a_stopped_node_is_read_without_its_state_and_never_changed() {
             read.collect::<std::collections::BTreeSet<_>>()
         };
         let before = files();
-        let mut kept = KeptBlocks::open(dirs[0].path(), origin).unwrap();
+        let mut kept = StoppedNodeBlocks::open(dirs[0].path(), origin).unwrap();
         assert_eq!(kept.holds(), BlockRanges::of(Height(1), Height(HEAD)));
         let request = borsh::to_vec(&StoredRequest::Receipts(Height(190), u32::MAX)).unwrap();
         let receipts = Vec::<Vec<u8>>::try_from_slice(&kept.answer(&request).unwrap()).unwrap();
@@ -262,7 +262,7 @@ fn the_blocks_and_the_state_of_a_snapshot_can_each_be_read_without_the_other() {
         .export(&mut file, true, &mut |_| {})
         .unwrap();
     let mut blocks = Vec::new();
-    let mut take = |run: Vec<Replacement>| blocks.splice(..0, run).next().is_none();
+    let mut take = |run: Vec<UnverifiedBlock>| blocks.splice(..0, run).next().is_none();
     crate::read_snapshot_blocks(peer.spec(), &mut &file[..], &mut take).unwrap();
     assert_eq!(
         blocks,
@@ -289,39 +289,57 @@ fn an_approved_node_displaces_other_state_syncs_and_has_no_time_limit_while_down
     let checkpoint = |height| {
         grow_by(&peer, height, &[1, 2, 3]);
         peer.close().unwrap();
-        peer.inner.layers.base()
+        peer.shared.layers.base()
     };
-    let (mut served, mut now) = (Served::default(), Instant::now());
+    let (mut served, mut now) = (ServedCheckpoints::default(), Instant::now());
     assert!(
         served
-            .begin(&checkpoint(1), Requester::Approved, now)
+            .begin(&checkpoint(1), StateSyncRequester::Approved, now)
             .is_some()
     );
     for height in 2..=8 {
         assert!(
             served
-                .begin(&checkpoint(height), Requester::Other, now)
+                .begin(&checkpoint(height), StateSyncRequester::Other, now)
                 .is_some()
         );
     }
     let newest = checkpoint(9);
-    assert!(served.begin(&newest, Requester::Other, now).is_none());
-    assert!(served.begin(&newest, Requester::Approved, now).is_some());
-    assert!(served.at(Height(2), Requester::Other, now).is_none());
+    assert!(
+        served
+            .begin(&newest, StateSyncRequester::Other, now)
+            .is_none()
+    );
+    assert!(
+        served
+            .begin(&newest, StateSyncRequester::Approved, now)
+            .is_some()
+    );
+    assert!(
+        served
+            .at(Height(2), StateSyncRequester::Other, now)
+            .is_none()
+    );
     for _ in 0..240 {
         now += Duration::from_secs(30);
         served.expire(now);
         assert!(
             served
-                .advance(Height(1), Requester::Approved, now)
+                .advance(Height(1), StateSyncRequester::Approved, now)
                 .is_some()
         );
-        served.advance(Height(3), Requester::Other, now);
-        served.at(Height(9), Requester::Approved, now);
+        served.advance(Height(3), StateSyncRequester::Other, now);
+        served.at(Height(9), StateSyncRequester::Approved, now);
     }
-    assert!(served.at(Height(3), Requester::Other, now).is_none());
     assert!(
-        served.at(Height(9), Requester::Approved, now).is_none(),
+        served
+            .at(Height(3), StateSyncRequester::Other, now)
+            .is_none()
+    );
+    assert!(
+        served
+            .at(Height(9), StateSyncRequester::Approved, now)
+            .is_none(),
         "it fetched no part"
     );
 }

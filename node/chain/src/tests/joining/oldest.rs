@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use axolotl_common::BlockRanges;
 
 use super::*;
-use crate::stored::{KeptBlocks, StoredHistory};
+use crate::stored::{StoppedNodeBlocks, StoredHistory};
 
 /// Blocks that the chain executed itself before it copied a state.
 const OWN: u64 = 20;
@@ -45,7 +45,9 @@ fn a_missing_or_wrong_oldest_block_file_is_corrected_at_startup() {
             None => fs::remove_file(oldest_file(dir.path())).unwrap(),
         }
 
-        let kept = KeptBlocks::open(dir.path(), peer.origin()).unwrap().holds();
+        let kept = StoppedNodeBlocks::open(dir.path(), peer.origin())
+            .unwrap()
+            .holds();
         let newest = BlockRanges::of(Height(BACKFILLED), Height(HEAD));
         let others = BlockRanges::from_iter((1..=OWN).chain(EPOCHS).map(Height));
         assert_eq!(kept.without(&others), newest, "{text:?}");

@@ -17,7 +17,7 @@ fn moved_spec() -> (Arc<ChainSpec>, axolotl_ledger::StateDiff) {
 fn open_moved(dir: &Path, awaits_state_from: Option<u64>) -> Chain {
     let (spec, diff) = moved_spec();
     let options = StorageOptions {
-        awaits_state_from,
+        min_blocks_for_state_sync: awaits_state_from,
         ..options(NEVER)
     };
     Chain::open(dir, spec, diff, options, &mut |_| {}).unwrap()
@@ -72,7 +72,9 @@ fn a_node_joins_a_continued_chain_by_state_sync_and_backfills_down_to_the_origin
     assert!(!chain.origin().is_history_complete(chain.oldest_block()));
     fill(&chain, &peer, ORIGIN + 1);
     assert_eq!(
-        Backfill::new(chain.clone()).unwrap().wanted(9, Height(0)),
+        Backfill::new(chain.clone())
+            .unwrap()
+            .heights_to_fetch(9, Height(0)),
         None
     );
     follow(&chain, &peer, ORIGIN + 30);

@@ -382,7 +382,7 @@ fn proofs_are_paged_and_served_after_pruning_and_state_sync() {
     );
 
     let expected = verified(&chain, 1_200, 1);
-    prune_blocks(&chain, MIN_BLOCKS, Height(u64::MAX)).unwrap();
+    prune_blocks(&chain, MIN_RETAINED_BLOCKS, Height(u64::MAX)).unwrap();
     assert!(matches!(
         prove(&chain, (Height(20), 1), query),
         Err(Unprovable::NotHeld(Height(20)))

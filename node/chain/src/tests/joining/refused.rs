@@ -26,7 +26,7 @@ fn state_sync_refuses_invalid_or_out_of_order_epoch_blocks_and_wrong_receipts() 
         // The walk goes on with another answer.
         walk.follow(&blocks[after]).unwrap();
         match error {
-            CopyFault::Follow(fault) => fault,
+            StateSyncFault::Follow(fault) => fault,
             other => panic!("{other}"),
         }
     };
@@ -55,7 +55,7 @@ fn state_sync_refuses_invalid_or_out_of_order_epoch_blocks_and_wrong_receipts() 
         ..blocks[0].clone()
     };
     let fault = refused(0, &other_proof);
-    assert!(matches!(fault, FollowFault::OtherProof(_)), "{fault:?}");
+    assert!(matches!(fault, FollowFault::ProofMismatch(_)), "{fault:?}");
     let garbage = RawBlock {
         block: Bytes::from_static(b"garbage"),
         ..blocks[0].clone()
@@ -64,9 +64,9 @@ fn state_sync_refuses_invalid_or_out_of_order_epoch_blocks_and_wrong_receipts() 
     assert!(matches!(fault, FollowFault::Undecodable(_)), "{fault:?}");
 
     let garbage = Bytes::from_static(b"garbage");
-    let copied = walk(&peer, &chain, &head).copy(&head, Some(&garbage));
+    let copied = walk(&peer, &chain, &head).start_download(&head, Some(&garbage));
     let fault = copied.unwrap_err();
-    let expected = matches!(fault, CopyFault::Receipts(RepairFault::OtherReceipts));
+    let expected = matches!(fault, StateSyncFault::Receipts(RepairFault::OtherReceipts));
     assert!(expected && fault.is_peer_fault(), "{fault:?}");
     assert_eq!(chain.head().height(), Height(0));
 }
@@ -93,11 +93,11 @@ fn invalid_parts_of_the_state_are_refused_and_can_be_requested_again() {
         let fault = copy.take(&request, part).unwrap_err();
         assert!(fault.is_peer_fault());
         assert!(
-            matches!(&fault, CopyFault::Part(found) if *found == expected),
+            matches!(&fault, StateSyncFault::Part(found) if *found == expected),
             "{fault:?}"
         );
     }
-    copy.give_back(request);
+    copy.requeue(request);
     copy_parts(&mut copy, &peer, usize::MAX);
     chain.state_sync().adopt(copy).unwrap();
     check_head(&chain, &peer, SERVED);
@@ -137,7 +137,7 @@ fn forged_records_and_proofs_sent_with_an_already_verified_block_are_ignored() {
     certificate.signatures.clear();
     let receipts = peer.raw_receipts(Height(31)).unwrap();
     let walk = walk(&peer, &chain, &head);
-    let mut copy = walk.copy(&head, receipts.as_ref()).unwrap();
+    let mut copy = walk.start_download(&head, receipts.as_ref()).unwrap();
     copy_parts(&mut copy, &peer, usize::MAX);
     chain.state_sync().adopt(copy).unwrap();
     check_head(&chain, &peer, 31);
@@ -171,7 +171,7 @@ fn state_sync_keeps_the_receipts_of_local_blocks_and_refuses_a_forked_peer() {
     let blocks = epochs(&peer, Height(SERVED), Height(0));
     let fault = EpochWalk::new(fork).follow(&blocks[0]).unwrap_err();
     assert!(
-        matches!(fault, CopyFault::OtherChain(Height(31))),
+        matches!(fault, StateSyncFault::ConflictingBlock(Height(31))),
         "{fault:?}"
     );
 }
@@ -188,7 +188,7 @@ fn backfill_refuses_a_whole_batch_if_one_block_proof_or_receipt_is_wrong() {
     if let BlockProof::Certificate(certificate) = &mut unsigned.proof {
         certificate.signatures.clear();
     }
-    let change = |change: &dyn Fn(&mut Replacement)| {
+    let change = |change: &dyn Fn(&mut UnverifiedBlock)| {
         let mut changed = good.clone();
         change(&mut changed);
         changed

@@ -17,7 +17,7 @@ fn peer(dir: &Path) -> Chain {
 /// Opens a chain that awaits the state of a peer if its log reaches a height.
 fn open_from(dir: &Path, height: u64) -> Chain {
     let awaiting = StorageOptions {
-        awaits_state_from: Some(height),
+        min_blocks_for_state_sync: Some(height),
         ..options(NEVER)
     };
     open_four(dir, awaiting)
@@ -107,7 +107,7 @@ fn a_node_joins_without_the_accounts_of_the_genesis() {
             spec,
             accounts,
             options(NEVER),
-            &mut |_: Replay| {},
+            &mut |_: ReplayProgress| {},
         )
         .unwrap()
     };
@@ -139,7 +139,7 @@ fn the_first_block_is_refused_if_the_genesis_state_root_is_wrong() {
     let survey = |root| {
         let document = chain.spec().genesis.clone();
         let spec = ChainSpec::with_state_root(document, root).unwrap();
-        EpochSurvey::new(spec).follow(&first[0])
+        EpochPrecheck::new(spec).follow(&first[0])
     };
     survey(chain.spec().genesis_block.header.state_root).unwrap();
     let fault = survey(B256::repeat_byte(7)).unwrap_err();

@@ -6,7 +6,7 @@ use super::*;
 
 /// Height of a served block, and the newest epoch that proves it.
 fn place(peer: &Chain, block: &RawBlock) -> (Height, Epoch) {
-    (block.proof.height(), block.epoch(peer.spec()))
+    (block.proof.height(), block.vouching_epoch(peer.spec()))
 }
 
 #[test]
@@ -20,8 +20,8 @@ fn a_state_of_an_old_epoch_is_refused_and_the_peer_writes_a_newer_checkpoint() {
     let chain = open_four(dir.path(), options(NEVER));
     let taken = |head: &RawBlock, trusted: u64| {
         let receipts = peer.raw_receipts(head.proof.height()).unwrap();
-        let walk = walk(&peer, &chain, head).of_peer(key(1).public(), Epoch(trusted));
-        walk.copy(head, receipts.as_ref())
+        let walk = walk(&peer, &chain, head).with_peer(key(1).public(), Epoch(trusted));
+        walk.start_download(head, receipts.as_ref())
     };
 
     let old = served(&peer, &chain);
@@ -30,21 +30,24 @@ fn a_state_of_an_old_epoch_is_refused_and_the_peer_writes_a_newer_checkpoint() {
     assert!(
         matches!(
             fault,
-            CopyFault::OldEpoch {
+            StateSyncFault::OldEpoch {
                 found: Epoch(0),
                 ..
             }
         ) && !fault.is_peer_fault(),
         "{fault:?}"
     );
-    assert_eq!(chain.state_sync().unfinished_copy(), None);
+    assert_eq!(chain.state_sync().unfinished(), None);
 
     // That it was asked is enough: perhaps there is no next block before others have joined.
-    peer.inner.checkpointer.lock().join().unwrap();
+    peer.shared.checkpointer.lock().join().unwrap();
     let new = served(&peer, &chain);
     assert_eq!(place(&peer, &new), (Height(40), Epoch(3)));
     let fault = taken(&new, 4).unwrap_err();
-    assert!(matches!(fault, CopyFault::OldEpoch { .. }), "{fault:?}");
+    assert!(
+        matches!(fault, StateSyncFault::OldEpoch { .. }),
+        "{fault:?}"
+    );
     let mut copy = taken(&new, 3).unwrap();
     copy_parts(&mut copy, &peer, usize::MAX);
     chain.state_sync().adopt(copy).unwrap();
@@ -65,13 +68,13 @@ fn a_record_above_the_served_block_proves_it_before_its_epoch_has_a_block() {
     // The next block needs validators that have not joined yet.
     let old = served(&peer, &chain);
     assert_eq!(place(&peer, &old), (Height(30), Epoch(0)));
-    peer.inner.checkpointer.lock().join().unwrap();
+    peer.shared.checkpointer.lock().join().unwrap();
     let head = served(&peer, &chain);
     assert_eq!(place(&peer, &head), (Height(40), Epoch(5)));
     let receipts = peer.raw_receipts(Height(40)).unwrap();
     let taken = |head: &RawBlock| {
-        let walk = walk(&peer, &chain, head).of_peer(key(1).public(), Epoch(5));
-        walk.copy(head, receipts.as_ref())
+        let walk = walk(&peer, &chain, head).with_peer(key(1).public(), Epoch(5));
+        walk.start_download(head, receipts.as_ref())
     };
 
     let mut forged = head.clone();
@@ -80,7 +83,7 @@ fn a_record_above_the_served_block_proves_it_before_its_epoch_has_a_block() {
     let fault = taken(&forged).unwrap_err();
     let is_old = matches!(
         fault,
-        CopyFault::OldEpoch {
+        StateSyncFault::OldEpoch {
             found: Epoch(0),
             ..
         }
@@ -95,7 +98,7 @@ fn a_record_above_the_served_block_proves_it_before_its_epoch_has_a_block() {
     drop(chain);
     let chain = open_four(dir.path(), options(NEVER));
     check_head(&chain, &peer, 40);
-    assert_eq!(chain.head().due, peer.head().due);
+    assert_eq!(chain.head().due_record, peer.head().due_record);
     grow_by(&chain, 42, &[1, 2, 5]);
 }
 
@@ -112,17 +115,20 @@ fn a_block_counts_as_proven_in_the_next_epoch_only_if_a_quorum_of_that_epoch_sig
 
         // The next block needs validators that have not joined yet. A newer checkpoint is written where that helps.
         assert_eq!(place(&peer, &served(&peer, &chain)), (Height(30), Epoch(0)));
-        peer.inner.checkpointer.lock().join().unwrap();
-        let is_newer = peer.inner.layers.base().height() == 40;
+        peer.shared.checkpointer.lock().join().unwrap();
+        let is_newer = peer.shared.layers.base().height() == 40;
         assert_eq!(is_newer, proven == Epoch(3));
         peer.close().unwrap();
         let head = served(&peer, &chain);
         assert_eq!(place(&peer, &head), (Height(40), proven));
         let receipts = peer.raw_receipts(Height(40)).unwrap();
-        let walk = walk(&peer, &chain, &head).of_peer(key(1).public(), Epoch(3));
-        let copy = walk.copy(&head, receipts.as_ref());
+        let walk = walk(&peer, &chain, &head).with_peer(key(1).public(), Epoch(3));
+        let copy = walk.start_download(&head, receipts.as_ref());
         if proven < Epoch(3) {
-            assert!(matches!(copy, Err(CopyFault::OldEpoch { .. })), "{copy:?}");
+            assert!(
+                matches!(copy, Err(StateSyncFault::OldEpoch { .. })),
+                "{copy:?}"
+            );
             continue;
         }
         let mut copy = copy.unwrap();
@@ -168,7 +174,7 @@ fn a_certified_block_is_refused_if_the_authority_did_not_sign_its_planned_record
         .encode()
         .into();
     let fault = EpochWalk::new(chain).follow(&forged).unwrap_err();
-    let expected = matches!(fault, CopyFault::Follow(FollowFault::Planned { .. }));
+    let expected = matches!(fault, StateSyncFault::Follow(FollowFault::Planned { .. }));
     assert!(expected && fault.is_peer_fault(), "{fault:?}");
 }
 
@@ -179,25 +185,25 @@ fn state_sync_writes_no_epoch_block_before_all_of_them_are_verified() {
     let chain = open_four(dir.path(), options(NEVER));
     let head = served(&peer, &chain);
     let blocks = epochs(&peer, head.proof.height(), Height(0));
-    let mut survey = EpochSurvey::new(chain.spec().clone());
+    let mut survey = EpochPrecheck::new(chain.spec().clone());
     for block in &blocks {
         survey.follow(block).unwrap();
     }
     let (epoch, found) = survey.end_at(&head).unwrap();
     assert_eq!((epoch, found.len()), (Epoch(9), EPOCHS.len()));
-    let is_empty = |chain: &Chain| chain.inner.blocks.top() == Height(0);
+    let is_empty = |chain: &Chain| chain.shared.block_log.top() == Height(0);
     assert!(is_empty(&chain));
 
     // The peer gives another block the second time.
-    let mut walk = EpochWalk::new(chain.clone()).through(found[1..].to_vec());
+    let mut walk = EpochWalk::new(chain.clone()).with_expected_blocks(found[1..].to_vec());
     let fault = walk.follow(&blocks[0]).unwrap_err();
-    let expected = matches!(fault, CopyFault::Follow(FollowFault::OutOfOrder(_)));
+    let expected = matches!(fault, StateSyncFault::Follow(FollowFault::OutOfOrder(_)));
     assert!(expected && is_empty(&chain), "{fault:?}");
-    let mut walk = EpochWalk::new(chain.clone()).through(found);
+    let mut walk = EpochWalk::new(chain.clone()).with_expected_blocks(found);
     for block in &blocks {
         walk.follow(block).unwrap();
     }
-    assert!(walk.copy(&head, None).is_ok() && !is_empty(&chain));
+    assert!(walk.start_download(&head, None).is_ok() && !is_empty(&chain));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use alloy_eips::eip2718::Encodable2718;
 use alloy_primitives::{Address, Bytes, TxKind, U256};
 use alloy_signer::SignerSync;
 use alloy_signer_local::PrivateKeySigner;
-use axolotl_chain::{Chain, Replay, StorageOptions};
+use axolotl_chain::{Chain, ReplayProgress, StorageOptions};
 use axolotl_common::{
     CommitCertificate, Epoch, Hash, Height, KeyPair, Member, NodeId, PublicKey, Round, VolumeId,
     genesis::{AxolotlGenesis, GenesisDocument},
@@ -170,7 +170,7 @@ pub(crate) fn certificate(block: &Block) -> CommitCertificate {
 
 pub(crate) fn open(dir: &Path, options: StorageOptions) -> Chain {
     let (spec, diff) = spec(1_000);
-    Chain::open(dir, spec, diff, options, &mut |_: Replay| {}).unwrap()
+    Chain::open(dir, spec, diff, options, &mut |_: ReplayProgress| {}).unwrap()
 }
 
 /// Builds a block of these transactions and requests on the tip, and appends it.

@@ -34,7 +34,7 @@ pub(crate) fn ballot(attempt: u64) -> Ballot {
 /// Opens a chain of validators 1 to 4.
 pub(crate) fn open_four(dir: &Path, options: StorageOptions) -> Chain {
     let (spec, diff) = spec_of(1_000, &[1, 2, 3, 4]);
-    Chain::open(dir, spec, diff, options, &mut |_: Replay| {}).unwrap()
+    Chain::open(dir, spec, diff, options, &mut |_: ReplayProgress| {}).unwrap()
 }
 
 fn signed_votes(

@@ -14,8 +14,8 @@ use axolotl_common::{
 };
 use axolotl_consensus::{LastVote, agent::Unfitness};
 use axolotl_registry_core::{
-    Sent, Signed,
-    instance::{Crash, Exit, Instance, InstanceOrigin, ListedInstance},
+    SentDirectives, VerifiedCaller,
+    instance::{CrashCause, Instance, InstanceExit, InstanceOrigin, ListedInstance},
 };
 
 use super::World;
@@ -63,12 +63,12 @@ impl World {
                 public_rpc_url: None,
                 machine: None,
             },
-            origin: InstanceOrigin::Given,
+            origin: InstanceOrigin::External,
             ended: match machine.contains_key(&node.number) {
                 true => None,
                 // A forecast is about nodes that vanish. After a crash the registry counts on a restart.
-                false if self.forecast.is_some() => Some(Exit::Clean),
-                false => Some(Exit::Crash(Crash::Signal { signal: 9 })),
+                false if self.forecast.is_some() => Some(InstanceExit::Clean),
+                false => Some(InstanceExit::Crash(CrashCause::Signal { signal: 9 })),
             },
         });
         let found = found.collect();
@@ -156,7 +156,7 @@ impl World {
             },
         };
         let counter = self.counter();
-        let signed = Signed { key, counter };
+        let signed = VerifiedCaller { key, counter };
         let registered = self.input(which, false, |core, at| {
             core.nodes().register(at, signed, Some(&token), &request)
         })?;
@@ -172,7 +172,7 @@ impl World {
             }
         }
         let counter = self.counter();
-        let signed = Signed { key, counter };
+        let signed = VerifiedCaller { key, counter };
         let opened = self.input(which, false, |core, at| {
             core.nodes().open_control_stream(at, signed, 0)
         })?;
@@ -180,7 +180,7 @@ impl World {
             process.has_news = true;
             let link = Link {
                 stream,
-                sent: Sent::after(0),
+                sent: SentDirectives::after(0),
                 boot,
                 last: 0,
                 beat: None,
@@ -231,7 +231,7 @@ impl World {
             self.report_others(node, &mut beat);
         }
         let key = self.nodes[node].key.public();
-        let signed = Signed { key, counter };
+        let signed = VerifiedCaller { key, counter };
         let taken = self.input(which, false, |core, at| {
             core.nodes().heartbeat(at, signed, beat)
         })?;
@@ -322,7 +322,7 @@ impl World {
             versions: Versions::default(),
         };
         let counter = self.counter();
-        let signed = Signed { key, counter };
+        let signed = VerifiedCaller { key, counter };
         self.input(which, false, |core, at| {
             core.nodes().register(at, signed, token.as_ref(), &request)
         })?;
@@ -368,7 +368,7 @@ impl World {
             proposal_faults: Vec::new(),
             evidence: Vec::new(),
         };
-        let signed = Signed { key, counter };
+        let signed = VerifiedCaller { key, counter };
         self.input(which, false, |core, at| {
             core.nodes().heartbeat(at, signed, beat)
         })?;
@@ -454,7 +454,7 @@ impl World {
             refusal,
             recovery: Some(Box::new(answer)),
         };
-        let signed = Signed { key, counter };
+        let signed = VerifiedCaller { key, counter };
         let taken = self.input(to, false, |core, at| {
             core.nodes().answer_directive(at, signed, answer)
         })?;

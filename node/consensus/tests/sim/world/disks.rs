@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use axolotl_common::Height;
 use axolotl_consensus::{Amnesia, LogEntry, LogRecord};
-use axolotl_registry_core::{kernel::failover::fence_lost_writes, stored::Write};
+use axolotl_registry_core::{kernel::failover::fence_lost_writes, stored::StoreWrite};
 use rand::Rng;
 
 use super::{Node, World};
@@ -49,7 +49,7 @@ impl World {
                 self.damage.is_store_behind = copy.stored != store.stored;
                 store.stored = copy.stored;
                 if let Some(write) =
-                    fence_lost_writes(&store.stored.ledger, copy.writes, store.writes)
+                    fence_lost_writes(&store.stored.ballot_state, copy.writes, store.writes)
                 {
                     store.stored.write(&write).unwrap();
                 }
@@ -126,13 +126,11 @@ impl World {
         let before = std::mem::replace(&mut self.nodes[node].disk.amnesia, amnesia);
         if before != amnesia {
             self.log(format_args!("{node} remembers {amnesia:?}"));
-            self.count(
-                amnesia
-                    .votes
-                    .map_or("fit again".into(), |lost| format!("unfit: {:?}", lost.sign)),
-            );
+            self.count(amnesia.lost_votes.map_or("fit again".into(), |lost| {
+                format!("unfit: {:?}", lost.evidence)
+            }));
         }
-        if amnesia.votes.is_some()
+        if amnesia.lost_votes.is_some()
             && self.nodes[node].is_honest()
             && !self.nodes[node].has_forgotten()
         {
@@ -145,8 +143,8 @@ impl World {
     }
 
     /// Checks that a store which has lost writes starts nothing before a take-over.
-    pub(super) fn check_store_is_current(&mut self, write: &Write) -> Result<(), Violation> {
-        self.damage.is_store_behind &= !matches!(write, Write::TakeOver { .. });
+    pub(super) fn check_store_is_current(&mut self, write: &StoreWrite) -> Result<(), Violation> {
+        self.damage.is_store_behind &= !matches!(write, StoreWrite::TakeOver { .. });
         if self.damage.is_store_behind && self.starts_something(write) {
             return self.broken(
                 "lost_writes",

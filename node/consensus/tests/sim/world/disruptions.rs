@@ -60,7 +60,7 @@ impl World {
         let is_changing = chain.pending.is_some();
         let label = &instance.node;
         let has_voted = state.nodes.all().get(label).is_some_and(|node| {
-            let beat = node.live.beat.as_ref();
+            let beat = node.volatile.last_heartbeat.as_ref();
             let is_missed = state
                 .conduct
                 .silences()

@@ -11,12 +11,12 @@ use axolotl_common::{
 use axolotl_registry_core::{
     features::upgrades::types::Upgrade,
     instance::{
-        Capabilities, Exit, Instance, InstanceOrigin, ListedInstance, ManagedRecord, RuntimeChange,
-        RuntimeCommand, SpawnSpec,
+        Instance, InstanceExit, InstanceOrigin, ListedInstance, ManagedRecord, RuntimeCapabilities,
+        RuntimeChange, RuntimeCommand, SpawnSpec,
     },
-    plan::Action,
-    reason::Stop,
-    types::node::Leaving,
+    plan::PlanAction,
+    reason::DeliberateStop,
+    types::node::DepartureKind,
 };
 use rand::Rng;
 
@@ -112,7 +112,7 @@ impl World {
         let looked = process.looked;
         // A registry knows its runtime's capabilities even if that has never answered.
         if looked.is_none() {
-            let runtime = Capabilities {
+            let runtime = RuntimeCapabilities {
                 starts_nodes: true,
                 makes_genesis_nodes: self.machine.is_unattended,
             };
@@ -171,7 +171,7 @@ impl World {
         {
             self.log(format_args!("registry {}: {action:?}", which.slot));
             self.check_action(&action)?;
-            if let Action::Spawn { .. } = action {
+            if let PlanAction::Spawn { .. } = action {
                 self.check_runtime(which)?;
             }
             let command = self.input(which, false, |core, at| {
@@ -352,11 +352,11 @@ impl World {
     fn stop_instance(&mut self, instance: &Instance) {
         let node = number(&instance.node);
         if self.instance(node).as_ref() == Some(instance) {
-            self.end(node, Exit::Clean);
+            self.end(node, InstanceExit::Clean);
         }
     }
 
-    pub(super) fn end(&mut self, node: usize, exit: Exit) {
+    pub(super) fn end(&mut self, node: usize, exit: InstanceExit) {
         if let Some(hosted) = self.machine.hosted.get_mut(&node)
             && self.nodes[node].running.is_some()
             && self.lasting.kill(node)
@@ -369,7 +369,7 @@ impl World {
     fn remove(&mut self, label: &NodeId) -> Result<(), Violation> {
         let node = number(label);
         let hosted = self.machine.hosted.get(&node);
-        if hosted.is_some_and(|hosted| hosted.origin == InstanceOrigin::Given) {
+        if hosted.is_some_and(|hosted| hosted.origin == InstanceOrigin::External) {
             let what = format!("the registry removes {label}, which it did not make");
             self.broken("origin", what)?;
         }
@@ -485,7 +485,7 @@ impl World {
             }
             FleetFault::Stop(place) if runs(self, at(place)) => {
                 self.machine.reasons += 1;
-                self.end(at(place), Exit::Clean);
+                self.end(at(place), InstanceExit::Clean);
                 if let Some(hosted) = self.machine.hosted.get_mut(&at(place)) {
                     hosted.stopped_by_hand = true;
                 }
@@ -527,8 +527,8 @@ impl World {
             }
             FleetFault::Leave { place, delete } => {
                 let how = match delete {
-                    true => Leaving::Delete,
-                    false => Leaving::Drain,
+                    true => DepartureKind::Delete,
+                    false => DepartureKind::Drain,
                 };
                 let node = label(at(place));
                 if let Some(which) = self.first_registry() {
@@ -563,9 +563,9 @@ impl World {
         let Some(which) = self.first_registry() else {
             return Ok(());
         };
-        let before = self
-            .process(which)
-            .map_or(0, |process| process.core.state().membership.target());
+        let before = self.process(which).map_or(0, |process| {
+            process.core.state().membership.target_validators()
+        });
         // The write may be durable although the registry dies at it.
         self.machine.reasons += target.saturating_sub(before);
         let scaled = self.input(which, false, |core, at| core.admin().scale(at, target))?;
@@ -613,7 +613,7 @@ impl World {
                 managed.record.stopped
             });
             if let Some(hosted) = self.machine.hosted.get_mut(&node) {
-                hosted.stopped_by_hand |= managed == Some(Stop::ByHand);
+                hosted.stopped_by_hand |= managed == Some(DeliberateStop::ByHand);
             }
             self.start_by_hand(node)?;
         }
@@ -647,7 +647,7 @@ impl World {
             && members
                 .iter()
                 .all(|node| self.machine.vanished.get(node) != Some(&true))
-            && members.len() == state.membership.target()
+            && members.len() == state.membership.target_validators()
             && members.iter().all(votes)
             && process.core.cluster().maintenance.reservation().is_none()
             && self.has_observers(process.core.cluster())

@@ -8,8 +8,8 @@ use axolotl_common::{
 };
 use axolotl_consensus::{Input, LogEntry, PendingFrontierProofs};
 use axolotl_registry_core::{
-    Signed, check_access,
-    kernel::frontier::{holds, proofs_for},
+    VerifiedCaller, check_access,
+    kernel::frontier::{must_hold_validator, proofs_for},
 };
 
 use super::World;
@@ -59,9 +59,9 @@ impl World {
             let proofs = answer.proofs.with_highest(answer.certificate);
             (proofs, answer.hold.is_some())
         } else {
-            let highest = state.certified().cloned().map(Box::new);
+            let highest = state.highest_certificate().cloned().map(Box::new);
             let proofs = proofs_for(state, &key, epoch).with_highest(highest);
-            (proofs, holds(state, epoch))
+            (proofs, must_hold_validator(state, epoch))
         };
 
         if let Some(running) = &mut self.nodes[node].running {
@@ -81,7 +81,7 @@ impl World {
         node: usize,
         process: Option<ProcessId>,
     ) -> Option<FrontierResponse> {
-        let signed = Signed {
+        let signed = VerifiedCaller {
             key: self.nodes[node].key.public(),
             counter: self.counter(),
         };

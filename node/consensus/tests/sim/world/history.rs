@@ -3,7 +3,7 @@
 use axolotl_common::NodeId;
 use axolotl_registry_core::{
     plan::SeatChange,
-    types::{node::Leaving, rights::Standing},
+    types::{node::DepartureKind, rights::SeatApproval},
 };
 use rand::seq::SliceRandom;
 
@@ -127,11 +127,11 @@ impl World {
         let label = NodeId::numbered(node as u64 + 1);
 
         let revoked = self.input(which, false, |core, at| {
-            core.admin().set_standing(at, &label, Standing::Revoked)
+            core.admin().set_standing(at, &label, SeatApproval::Revoked)
         })?;
         if let Some(Ok(_)) = revoked {
             self.input(which, false, |core, at| {
-                core.admin().leave(at, &label, Leaving::Delete)
+                core.admin().leave(at, &label, DepartureKind::Delete)
             })?;
         }
         Ok(())

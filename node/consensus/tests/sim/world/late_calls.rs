@@ -6,7 +6,7 @@ use axolotl_common::NodeId;
 use axolotl_registry_core::{
     features::history::types::KeptStep,
     instance::{Instance, InstanceOrigin, ManagedRecord, RuntimeCommand},
-    stored::Write,
+    stored::StoreWrite,
 };
 
 use super::{Event, World, fleet::number};
@@ -90,7 +90,7 @@ impl World {
             return Ok(());
         };
         let stored = &self.stores[store].stored;
-        let ordered = |node| stored.kept.get(node).and_then(|data| data.ordered);
+        let ordered = |node| stored.retained_data.get(node).and_then(|data| data.ordered);
         let is_stored = match call {
             RuntimeCommand::Spawn(_) | RuntimeCommand::Stop(_) => true,
             RuntimeCommand::Remove { node, .. } => {
@@ -112,12 +112,16 @@ impl World {
         &mut self,
         which: Reply,
         store: usize,
-        write: &Write,
+        write: &StoreWrite,
     ) -> Result<(), Violation> {
         let stored = &self.stores[store].stored;
         match write {
-            Write::Keep(data)
-                if data.ordered > stored.kept.get(&data.node).and_then(|old| old.ordered) =>
+            StoreWrite::RetainedData(data)
+                if data.ordered
+                    > stored
+                        .retained_data
+                        .get(&data.node)
+                        .and_then(|old| old.ordered) =>
             {
                 // Data without a key is no survivor, and may make room for the nodes of a recovery.
                 if !(self.is_crowded() && (data.key_destroyed || !data.voted)) {
@@ -128,7 +132,7 @@ impl World {
                     _ => Ok(()),
                 }
             }
-            Write::Record { signed, .. } | Write::RecoveryRecord { signed, .. } => {
+            StoreWrite::Record { signed, .. } | StoreWrite::RecoveryRecord { signed, .. } => {
                 let mut members = signed.record.members.iter().map(|member| &member.node_id);
                 match members.find(|node| self.late_calls.doomed.contains(*node)) {
                     Some(node) => {
@@ -137,7 +141,7 @@ impl World {
                     None => Ok(()),
                 }
             }
-            Write::Managed(records) if self.setup.plan.replicated => {
+            StoreWrite::ManagedNodes(records) if self.setup.plan.replicated => {
                 let is_revived = |new: &&ManagedRecord| {
                     stored.managed.get(&new.label).is_some_and(|old| {
                         // Compose containers have no generations: their late start is one by hand.
@@ -155,7 +159,7 @@ impl World {
                     None => Ok(()),
                 }
             }
-            Write::Statement(_) if stored.statements.len() == 1 => self.give_cue(Cue::Draft),
+            StoreWrite::Statement(_) if stored.statements.len() == 1 => self.give_cue(Cue::Draft),
             _ => Ok(()),
         }
     }
@@ -168,7 +172,7 @@ impl World {
         if let Some((hosted, recorded)) = self.machine.hosted.get_mut(&node).zip(recorded) {
             hosted.generation = hosted.generation.max(recorded);
         }
-        let is_known = recorded.is_some() || stored.kept.contains_key(&double.node);
+        let is_known = recorded.is_some() || stored.retained_data.contains_key(&double.node);
         self.count("unexpected instance stopped");
         match self.late_calls.strays.contains(&node) && !is_known {
             true => self.broken("strays", format!("the data of {} stays", double.node)),

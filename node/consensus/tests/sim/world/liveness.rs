@@ -275,7 +275,7 @@ impl World {
             .and_then(|upgrade| upgrade.fault.and(upgrade.turn))
             .filter(|node| self.lasting.is_hung(number(node)));
         match failed.zip(
-            plan.shown()
+            plan.status_notices()
                 .iter()
                 .find(|step| step.code.starts_with("upgrade_needs")),
         ) {

@@ -2,9 +2,9 @@
 
 use axolotl_common::{NodeId, registry_api::Notice};
 use axolotl_registry_core::{
-    instance::{Exit, ManagedRecord},
-    plan::Action,
-    stored::{Stored, Write},
+    instance::{InstanceExit, ManagedRecord},
+    plan::PlanAction,
+    stored::{StoreContents, StoreWrite},
     types::recovery_state::StoreProvenance,
 };
 
@@ -27,7 +27,7 @@ impl World {
                     self.end(
                         node,
                         if is_graceful {
-                            Exit::Clean
+                            InstanceExit::Clean
                         } else {
                             power_is_lost()
                         },
@@ -47,7 +47,7 @@ impl World {
                 }
                 self.stores[0] = self.stores[1].clone();
                 if let Outage::LoseStore = outage {
-                    self.stores[0].stored = Stored::default();
+                    self.stores[0].stored = StoreContents::default();
                 } else {
                     self.count("restore");
                     // The backup may want replacements that have come and gone since.
@@ -73,9 +73,9 @@ impl World {
         let mut backup = self.stores[0].clone();
         let stored = &mut backup.stored;
         if is_proper && let Some((start, _)) = stored.starts.pop_last() {
-            stored.ledger = stored.ledger.without(start);
+            stored.ballot_state = stored.ballot_state.without_start(start);
         }
-        stored.ledger.provenance = StoreProvenance::Restored;
+        stored.ballot_state.provenance = StoreProvenance::Restored;
         backup.copied = true;
         self.stores[1] = backup;
     }
@@ -131,9 +131,9 @@ impl World {
     }
 
     /// Checks that a restored registry only starts nodes.
-    pub(super) fn check_action(&self, action: &Action) -> Result<(), Violation> {
+    pub(super) fn check_action(&self, action: &PlanAction) -> Result<(), Violation> {
         match action {
-            Action::Start(_) | Action::Stop(_) => Ok(()),
+            PlanAction::Start(_) | PlanAction::Stop(_) => Ok(()),
             _ if self.machine.awaits_take_over => {
                 self.broken("restored", format!("{action:?} before a take-over"))
             }
@@ -142,7 +142,7 @@ impl World {
     }
 
     /// Checks that no second genesis is formed, no number is reused, and that nothing is added or sealed which must not be.
-    pub(super) fn check_write(&mut self, write: &Write) -> Result<(), Violation> {
+    pub(super) fn check_write(&mut self, write: &StoreWrite) -> Result<(), Violation> {
         let is_added = |record: &ManagedRecord| record.generation == 0;
         let is_reused = |record: &ManagedRecord| {
             is_added(record)
@@ -151,20 +151,28 @@ impl World {
         };
         match write {
             // Checked here as well as at the start of a node: the planner may remove it before that.
-            Write::Managed(records) if !self.stores[0].copied && records.iter().any(is_reused) => {
+            StoreWrite::ManagedNodes(records)
+                if !self.stores[0].copied && records.iter().any(is_reused) =>
+            {
                 self.broken("numbers", "a removed node is added again".into())
             }
-            Write::Genesis(_) => self.broken("one_genesis", "a second genesis is formed".into()),
-            Write::Managed(records) if self.machine.is_refusing && records.iter().any(is_added) => {
+            StoreWrite::Genesis(_) => {
+                self.broken("one_genesis", "a second genesis is formed".into())
+            }
+            StoreWrite::ManagedNodes(records)
+                if self.machine.is_refusing && records.iter().any(is_added) =>
+            {
                 self.broken("refusals", "a node is added that cannot start".into())
             }
-            Write::Ledger(ledger) if self.machine.awaits_take_over && ledger.intent.is_some() => {
+            StoreWrite::BallotState(ledger)
+                if self.machine.awaits_take_over && ledger.intent.is_some() =>
+            {
                 self.broken("restored", "a ballot is opened before a take-over".into())
             }
-            Write::RecoveryRecord { .. } if self.machine.awaits_take_over => {
+            StoreWrite::RecoveryRecord { .. } if self.machine.awaits_take_over => {
                 self.broken("restored", "a record is signed before a take-over".into())
             }
-            Write::TakeOver { .. } => {
+            StoreWrite::TakeOver { .. } => {
                 self.machine.awaits_take_over = false;
                 Ok(())
             }

@@ -93,7 +93,7 @@ impl World {
             .registries
             .iter()
             .flatten()
-            .map(|process| format!("{:?}", process.core.recovery().shown()))
+            .map(|process| format!("{:?}", process.core.recovery().status()))
             .collect();
         Violation {
             invariant: "progress",
@@ -204,7 +204,7 @@ impl World {
         if chain.is_some_and(|chain| chain.records.len() > 1) {
             return fail("a record is signed".into());
         }
-        let shown = process.core.recovery().shown();
+        let shown = process.core.recovery().status();
         let says = shown.is_some_and(|shown| {
             if self.forecast.is_some() {
                 return shown.phase == RecoveryPhase::Waiting;
@@ -293,7 +293,7 @@ impl World {
         }
         for slot in 0..self.registries.len() {
             let process = self.registries[slot].as_ref();
-            let shown = process.and_then(|process| process.core.recovery().shown());
+            let shown = process.and_then(|process| process.core.recovery().status());
             if shown.is_some_and(|shown| shown.phase == RecoveryPhase::Waiting) {
                 self.take_over(slot)?;
             }

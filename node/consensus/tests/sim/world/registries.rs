@@ -13,7 +13,7 @@ use axolotl_common::{
     recovery::{StartId, min_survivors},
     registry_api::{Directive, EventKind, RecoverRequest},
 };
-use axolotl_registry_core::{Core, Effect, Moment, Outcome, plan::SeatChange, stored::Write};
+use axolotl_registry_core::{Core, Effect, Moment, Outcome, plan::SeatChange, stored::StoreWrite};
 use rand::Rng;
 
 use super::{Event, World, callers::stranger, charter::appointee};
@@ -132,7 +132,9 @@ impl World {
             self.digest.add(self.now, which.slot, &effect);
             match effect {
                 // Traps count the writes that decide something.
-                Effect::Persist(write @ (Write::Certified(_) | Write::EpochEnd(_))) => {
+                Effect::Persist(
+                    write @ (StoreWrite::HighestCertificate(_) | StoreWrite::EpochEnd(_)),
+                ) => {
                     self.write(which, &write)?;
                 }
                 Effect::Persist(write) if is_recovery || self.setup.fleet.is_some() => {
@@ -154,8 +156,8 @@ impl World {
                 Effect::Replan
                 | Effect::Recover
                 | Effect::WakeAt(_)
-                | Effect::States(_)
-                | Effect::Count(_) => {}
+                | Effect::PublishNodeCounts(_)
+                | Effect::RecordMetric(_) => {}
             }
             if !self.lives(which) {
                 self.hold_effects(which, effects);
@@ -166,10 +168,10 @@ impl World {
     }
 
     /// Performs a write that the process may not survive.
-    fn write_and_spring(&mut self, which: Reply, write: &Write) -> Result<(), Violation> {
+    fn write_and_spring(&mut self, which: Reply, write: &StoreWrite) -> Result<(), Violation> {
         // The first heartbeat of every node causes one, which would use up the numbers that traps
         // are drawn from.
-        if matches!(write, Write::Floor(_)) {
+        if matches!(write, StoreWrite::HistoryFloor(_)) {
             return self.write(which, write);
         }
 
@@ -184,9 +186,9 @@ impl World {
         if self.starts_something(write) {
             self.check_entitled(which.slot)?;
         }
-        if let (Write::Record { signed, .. }, Some(process)) = (write, self.process(which)) {
-            let ledger = &process.core.recovery().memory().ledger;
-            if signed.record.kind == RecordKind::Planned && ledger.heal_above.is_some() {
+        if let (StoreWrite::Record { signed, .. }, Some(process)) = (write, self.process(which)) {
+            let ledger = &process.core.recovery().durable().ballot_state;
+            if signed.record.kind == RecordKind::Planned && ledger.abandoned_seal_epoch.is_some() {
                 self.count("given up and healed");
             }
         }
@@ -194,11 +196,11 @@ impl World {
         self.spring(false)
     }
 
-    fn write(&mut self, which: Reply, write: &Write) -> Result<(), Violation> {
+    fn write(&mut self, which: Reply, write: &StoreWrite) -> Result<(), Violation> {
         let Some(process) = self.process(which) else {
             return Ok(());
         };
-        process.took_over |= matches!(write, Write::TakeOver { .. });
+        process.took_over |= matches!(write, StoreWrite::TakeOver { .. });
         let store = process.store;
         if !self.commit(which) {
             return Ok(());
@@ -208,7 +210,7 @@ impl World {
         self.check_store_is_current(write)?;
         self.stores[store].writes += 1;
         self.check_intents(which, store, write)?;
-        let newest = self.stores[store].stored.ledger.newest();
+        let newest = self.stores[store].stored.ballot_state.newest();
         if let Err(why) = self.stores[store].stored.write(write) {
             self.log(format_args!("registry {}: {why}", which.slot));
             self.count("store refused a record");
@@ -222,7 +224,7 @@ impl World {
             return Ok(());
         }
         match write {
-            Write::RecoveryRecord { ballot, signed, .. } => {
+            StoreWrite::RecoveryRecord { ballot, signed, .. } => {
                 if newest != Some(*ballot) {
                     let what =
                         format!("a record is signed under {ballot}, the newest is {newest:?}");
@@ -239,10 +241,10 @@ impl World {
                 }
                 self.check_record(which.slot, &signed.record)
             }
-            Write::Record { signed, .. } if self.machine.awaits_take_over => {
+            StoreWrite::Record { signed, .. } if self.machine.awaits_take_over => {
                 self.check_learned(&signed.record)
             }
-            Write::Record { signed, .. } => {
+            StoreWrite::Record { signed, .. } => {
                 self.check_lease(which, signed.record.number)?;
                 self.check_strangers(&signed.record)?;
                 // A copy of a store does not know of a planned record, so there must be none.
@@ -253,11 +255,13 @@ impl World {
                 self.check_quorum(signed.record.number)?;
                 self.check_replaced(&signed.record)
             }
-            Write::Learned { signed, epoch } if signed.record.number > epoch.in_force => {
+            StoreWrite::LearnedRecord { signed, epoch }
+                if signed.record.number > epoch.in_force =>
+            {
                 self.count("locked record learned");
                 Ok(())
             }
-            Write::Learned { signed, .. } => self.check_learned(&signed.record),
+            StoreWrite::LearnedRecord { signed, .. } => self.check_learned(&signed.record),
             _ => Ok(()),
         }
     }
@@ -303,7 +307,7 @@ impl World {
             return Ok(());
         };
         let key = self.nodes[liar].key.public();
-        let kept = process.core.recovery().memory().statements.get(&key);
+        let kept = process.core.recovery().durable().statements.get(&key);
         let sets = &self.nodes[liar].disk.chain.sets;
         match kept.map(|signed| signed.check(&chain_ref(), sets)) {
             Some(Err(why)) => {
@@ -375,15 +379,15 @@ impl World {
 
     /// Returns whether a write starts something. Storing a record that was signed elsewhere, a node's statement, or
     /// the end of a recovery starts nothing.
-    pub(super) fn starts_something(&self, write: &Write) -> bool {
+    pub(super) fn starts_something(&self, write: &StoreWrite) -> bool {
         match write {
-            Write::Ledger(ledger) => ledger.intent.is_some(),
-            Write::Record { signed, .. } => {
+            StoreWrite::BallotState(ledger) => ledger.intent.is_some(),
+            StoreWrite::Record { signed, .. } => {
                 let number = signed.record.number;
                 let mut stores = self.stores.iter().map(|store| &store.stored);
                 !stores.any(|stored| stored.records.get(&number) == Some(&**signed))
             }
-            Write::RecoveryRecord { .. } => true,
+            StoreWrite::RecoveryRecord { .. } => true,
             _ => false,
         }
     }
@@ -393,7 +397,7 @@ impl World {
         let Some(process) = &self.registries[slot] else {
             return Ok(());
         };
-        let start = process.core.recovery().memory().starts.last();
+        let start = process.core.recovery().durable().starts.last();
         let Some(chain) = process.core.state().membership.chain() else {
             return Ok(());
         };
@@ -449,7 +453,7 @@ impl World {
         };
         // Only intact volumes count.
         let chain = process.core.state().membership.chain();
-        let set = chain.and_then(|chain| chain.epochs().governing().cloned());
+        let set = chain.and_then(|chain| chain.epochs().set_in_force().cloned());
         let spoke = |set: &axolotl_common::ValidatorSet| {
             let statements = handover.iter().flat_map(|handover| &handover.statements);
             let statements = statements.map(|signed| &signed.statement);
@@ -493,7 +497,7 @@ impl World {
             life: process.life,
         };
         let recovery = process.core.recovery();
-        let recovers = recovery.is_open() || recovery.shown().is_some();
+        let recovers = recovery.is_open() || recovery.status().is_some();
         let Some(chain) = process.core.state().membership.chain() else {
             return Ok(());
         };

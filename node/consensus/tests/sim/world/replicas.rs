@@ -9,7 +9,9 @@ use axolotl_common::recovery::Ballot;
 use axolotl_registry_core::{
     Effect, Now,
     instance::RuntimeCommand,
-    kernel::failover::{Guard, Revision, StorePosition, Term, WRITE_INTERVAL, Witness},
+    kernel::failover::{
+        EtcdWriteGuard, ReplicaTerm, Revision, StorePosition, WRITE_INTERVAL, Witness,
+    },
     types::recovery_state::StoreProvenance,
 };
 use rand::Rng;
@@ -53,15 +55,17 @@ impl Keys {
         self.leader = None;
     }
 
-    fn is_led_by(&self, term: &Term) -> bool {
-        self.leader == Some((term.since, term.lease_id))
+    fn is_led_by(&self, term: &ReplicaTerm) -> bool {
+        self.leader == Some((term.leader_key_revision, term.lease_id))
     }
 
-    fn admits(&self, term: &Term) -> bool {
+    fn admits(&self, term: &ReplicaTerm) -> bool {
         term.guards().into_iter().all(|guard| match guard {
-            Guard::LeaderSince(since) => self.leader.is_some_and(|key| key.0 == since),
-            Guard::LeaderLease(id) => self.leader.is_some_and(|key| key.1 == id),
-            Guard::LastWriteAt(revision) => self.last_write == revision,
+            EtcdWriteGuard::LeaderKeyCreatedAt(since) => {
+                self.leader.is_some_and(|key| key.0 == since)
+            }
+            EtcdWriteGuard::LeaderLease(id) => self.leader.is_some_and(|key| key.1 == id),
+            EtcdWriteGuard::LastWriteAt(revision) => self.last_write == revision,
         })
     }
 }
@@ -69,7 +73,7 @@ impl Keys {
 /// A replica that takes itself for the active one.
 #[derive(Clone, Copy)]
 struct Active {
-    term: Term,
+    term: ReplicaTerm,
     which: Reply,
     wrote_at: Micros,
 }
@@ -216,12 +220,13 @@ impl World {
         let etcd = &mut self.replicas;
         etcd.terms += 1;
         etcd.keys.revision += 1;
-        let term = Term {
-            since: etcd.keys.revision,
+        let term = ReplicaTerm {
+            leader_key_revision: etcd.keys.revision,
             lease_id: etcd.terms,
             last_write: etcd.keys.last_write,
         };
-        (etcd.keys.leader, etcd.renewed_at) = (Some((term.since, term.lease_id)), self.now);
+        (etcd.keys.leader, etcd.renewed_at) =
+            (Some((term.leader_key_revision, term.lease_id)), self.now);
         let own = &mut etcd.all[replica];
         own.active = Some(Active {
             term,
@@ -232,7 +237,7 @@ impl World {
             wrote_at: self.now,
         });
         let (witness, stored) = (own.witness, &mut self.stores[0].stored);
-        if let Some(write) = witness.suspend_recovery(&stored.ledger) {
+        if let Some(write) = witness.suspend_recovery(&stored.ballot_state) {
             stored.write(&write).unwrap();
             self.count("recovery suspended");
         }
@@ -391,9 +396,9 @@ impl World {
                 (keys.created_ms, keys.named) = (self.now / 1_000, None);
                 keys.write();
                 if let Some((start, _)) = stored.starts.pop_last() {
-                    stored.ledger = stored.ledger.without(start);
+                    stored.ballot_state = stored.ballot_state.without_start(start);
                 }
-                stored.ledger.provenance = StoreProvenance::Restored;
+                stored.ballot_state.provenance = StoreProvenance::Restored;
             }
             ReplicaFault::On(cue, faults) => self.late_calls.cues.push((cue, faults)),
         }

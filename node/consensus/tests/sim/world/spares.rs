@@ -3,7 +3,7 @@
 use axolotl_common::NodeId;
 use axolotl_registry_core::{
     instance::InstanceOrigin,
-    plan::{Action, Need, Plan, SeatChange, Waiting},
+    plan::{Plan, PlanAction, PlanWaitReason, SeatChange, SpawnReason},
 };
 
 use super::{World, fleet::number};
@@ -12,20 +12,23 @@ use crate::sim::{invariants::Violation, ledger::number_of, node::Reply};
 impl World {
     /// Checks that a plan adds no spare while a seat is to be filled, and moves a seat only to even out the zones.
     pub(super) fn check_spares(&mut self, which: Reply, plan: &Plan) -> Result<(), Violation> {
-        let is_urgent = |waiting: &Waiting| {
-            matches!(waiting, Waiting::Replacement { .. } | Waiting::Recovery(_))
+        let is_urgent = |waiting: &PlanWaitReason| {
+            matches!(
+                waiting,
+                PlanWaitReason::Replacement { .. } | PlanWaitReason::Recovery(_)
+            )
         };
         for action in &plan.actions {
             match action {
-                Action::Spawn {
-                    why: Need::Spares { .. },
+                PlanAction::Spawn {
+                    why: SpawnReason::Spares { .. },
                 } => {
                     self.count("spare added");
                     if let Some(urgent) = plan.waiting.iter().find(|waiting| is_urgent(waiting)) {
                         self.broken("spares", format!("a spare is added although {urgent}"))?;
                     }
                 }
-                Action::Propose {
+                PlanAction::Propose {
                     why: SeatChange::Moved { node, by },
                     ..
                 } => {

@@ -32,7 +32,7 @@ impl Splitter {
 impl World {
     fn split_ballot(&self) -> Ballot {
         Ballot {
-            start: self.nodes[0].disk.promises.met.unwrap(),
+            start: self.nodes[0].disk.promises.accepted_start.unwrap(),
             attempt: 1,
         }
     }

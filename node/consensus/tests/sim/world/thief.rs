@@ -249,7 +249,7 @@ impl World {
 
     fn usurpation(&self, node: usize) -> Vec<Directive> {
         let disk = &self.nodes[node].disk;
-        let mut starts: Vec<_> = disk.promises.met.into_iter().collect();
+        let mut starts: Vec<_> = disk.promises.accepted_start.into_iter().collect();
         let mut orders = Vec::new();
         for step in 1..=3 {
             let start = own_start(step * MAX_COUNTER_STEP);
@@ -446,7 +446,7 @@ impl World {
     fn stolen(&self, node: usize) -> Vec<Directive> {
         let chain = &self.nodes[node].disk.chain;
         let process = self.registries[0].as_ref();
-        let starts = process.map(|process| process.core.recovery().memory().starts.clone());
+        let starts = process.map(|process| process.core.recovery().durable().starts.clone());
         let mut starts = starts.unwrap_or_default();
         let (Some(start), epoch) = (starts.last().copied(), chain.set.epoch()) else {
             return Vec::new();

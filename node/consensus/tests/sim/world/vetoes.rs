@@ -5,7 +5,7 @@ use axolotl_common::{
     registry_api::{Directive, UpgradePhase},
 };
 use axolotl_consensus::{Admission, SignedHeartbeat, agent::AgentEvent};
-use axolotl_registry_core::stored::Write;
+use axolotl_registry_core::stored::StoreWrite;
 
 use super::{Event, World};
 use crate::sim::{invariants::Violation, ledger::number_of, net::Micros};
@@ -130,9 +130,9 @@ impl World {
     }
 
     /// Checks that a recovery begins without a probe only for validators that nothing will restart.
-    pub(super) fn check_probe(&self, write: &Write) -> Result<(), Violation> {
-        let opens = matches!(write, Write::Ledger(ledger) if ledger.intent.is_some())
-            && self.stores[0].stored.ledger.intent.is_none();
+    pub(super) fn check_probe(&self, write: &StoreWrite) -> Result<(), Violation> {
+        let opens = matches!(write, StoreWrite::BallotState(ledger) if ledger.intent.is_some())
+            && self.stores[0].stored.ballot_state.intent.is_none();
         if !opens || !self.setup.fleet.is_some_and(|fleet| fleet.is_watched) {
             return Ok(());
         }

@@ -4,25 +4,25 @@ use super::*;
 fn a_wait_lasts_from_a_pending_transaction_to_the_next_block() {
     let (meter, start) = (CommitMeter::default(), Instant::now());
     let at = |ms| start + Duration::from_millis(ms);
-    let wait = |ms| meter.take(at(ms)).longest_wait_ms;
+    let wait = |ms| meter.take_report(at(ms)).longest_wait_ms;
 
-    meter.published(at(5_000), Height(1), 0);
+    meter.record_published_head(at(5_000), Height(1), 0);
     assert_eq!(wait(6_000), None, "an idle chain keeps nobody waiting");
 
     meter.set_pending(at(7_000), true);
     meter.set_pending(at(7_100), true);
-    meter.published(at(7_250), Height(2), 10);
-    meter.published(at(7_350), Height(3), 5);
+    meter.record_published_head(at(7_250), Height(2), 10);
+    meter.record_published_head(at(7_350), Height(3), 5);
     assert_eq!(wait(7_400), Some(250));
 
     assert_eq!(wait(12_350), Some(5_000), "a stall shows while it lasts");
-    meter.published(at(13_000), Height(3), 0);
-    meter.published(at(14_350), Height(4), 1);
+    meter.record_published_head(at(13_000), Height(3), 0);
+    meter.record_published_head(at(14_350), Height(4), 1);
     meter.set_pending(at(14_350), false);
     assert_eq!(wait(17_000), Some(7_000), "and in full once it has ended");
     assert_eq!(wait(22_000), None);
 
-    meter.published(at(23_000), Height(5), 4);
-    let report = meter.take(at(24_000));
+    meter.record_published_head(at(23_000), Height(5), 4);
+    let report = meter.take_report(at(24_000));
     assert_eq!((report.transactions, report.longest_wait_ms), (20, Some(0)));
 }

@@ -16,5 +16,5 @@ fn percentiles_cover_only_the_last_minute_and_the_samples_are_bounded() {
     for _ in 0..2 * MAX_BLOCKS {
         times.add(later, Duration::ZERO);
     }
-    assert_eq!(times.times().len(), MAX_BLOCKS);
+    assert_eq!(times.samples().len(), MAX_BLOCKS);
 }

@@ -9,7 +9,7 @@ use crate::test_chain::{Call, member, spec};
 const BLOCK: HeavyBlock = HeavyBlock {
     height: Height(7),
     timestamp: 9,
-    transaction: B256::repeat_byte(3),
+    transaction_hash: B256::repeat_byte(3),
 };
 
 /// Returns `n` validators, and a pool with one transaction.
@@ -66,9 +66,13 @@ fn a_transaction_is_set_aside_on_the_notices_of_f_plus_one_validators() {
 fn a_set_aside_transaction_is_announced_at_once_and_again_after_the_interval() {
     let (_, txpool, hash) = setup(4);
     let mut notices = HeavyNotices::default();
-    assert_eq!(notices.due(Now::from_secs(10), &txpool), None);
+    assert_eq!(notices.own_notice_if_due(Now::from_secs(10), &txpool), None);
     txpool.set_aside(&hash);
-    let sent = [11, 12, 16].map(|now| notices.due(Now::from_secs(now), &txpool).is_some());
+    let sent = [11, 12, 16].map(|now| {
+        notices
+            .own_notice_if_due(Now::from_secs(now), &txpool)
+            .is_some()
+    });
     assert_eq!(sent, [true, false, true]);
 }
 

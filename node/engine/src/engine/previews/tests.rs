@@ -24,16 +24,16 @@ fn block(number: u64, gas_used: u64, body: u8) -> Block {
 #[test]
 fn a_preview_is_sent_only_for_many_changed_keys_and_earlier_releases_ignore_it() {
     let preview = block(1, 0, 7);
-    assert_eq!(message_for(&preview, MIN_KEYS - 1, 3), None);
-    assert_eq!(message_for(&preview, MIN_KEYS, 0), None);
-    let message = message_for(&preview, MIN_KEYS, 3).unwrap();
+    assert_eq!(encode_if_worthwhile(&preview, MIN_KEYS - 1, 3), None);
+    assert_eq!(encode_if_worthwhile(&preview, MIN_KEYS, 0), None);
+    let message = encode_if_worthwhile(&preview, MIN_KEYS, 3).unwrap();
     assert_eq!(block_of(&message), Some(&preview.encode()[..]));
     assert!(Message::is_of_newer_release(&message));
 }
 
 #[test]
 fn one_preview_per_height_is_taken_from_the_leader() {
-    let mut previews = Previews::default();
+    let mut previews = PreviewScheduler::default();
     for (from, number, is_admitted) in [
         (PublicKey([2; 32]), 5, false),
         (LEADER, 4, false),
@@ -65,7 +65,7 @@ fn checking_another_body_cancels_the_preview_and_a_preview_after_a_check_is_refu
             deadline: None,
         },
     };
-    let mut previews = Previews::default();
+    let mut previews = PreviewScheduler::default();
     let admitted = previews.admit((LEADER, &block(5, 0, 7).encode()), (LEADER, Height(5)));
     let (_, _, control) = admitted.unwrap();
     previews.yield_to(&check(7));
@@ -73,7 +73,7 @@ fn checking_another_body_cancels_the_preview_and_a_preview_after_a_check_is_refu
     previews.yield_to(&check(8));
     assert!(control.is_cancelled());
 
-    let mut previews = Previews::default();
+    let mut previews = PreviewScheduler::default();
     previews.yield_to(&check(7));
     let late = previews.admit((LEADER, &block(5, 0, 7).encode()), (LEADER, Height(5)));
     assert!(late.is_none());

@@ -26,18 +26,18 @@ use tokio::sync::oneshot;
 
 use super::Runner;
 use crate::engine::{
-    ChainConflict, EngineError, Introduction, WaitingChange,
+    ChainConflict, EngineError, PendingRecordStatus, RegistryIntroduction, elapsed_since,
     record_gossip::{decode_message, encode_message, is_of_newer_release},
-    since, tasks,
+    tasks,
 };
 
 /// The channel for the answer to a directive.
-pub(super) type Reply = oneshot::Sender<DirectiveAnswer>;
+pub(super) type DirectiveReplySender = oneshot::Sender<DirectiveAnswer>;
 
 /// A caller that waits for an answer from the agent.
-pub(super) enum Waiting {
+pub(super) enum AgentCaller {
     /// The registry waits for the result of a directive.
-    Directive(Reply),
+    Directive(DirectiveReplySender),
     /// Gossip waits to learn whether a record is valid.
     Gossip(MessageToken),
 }
@@ -45,15 +45,15 @@ pub(super) enum Waiting {
 impl Runner {
     /// Passes an event to the agent, and performs its effects. Then updates the pending records in
     /// the status and the pending work, because the event may have changed both.
-    pub(super) async fn notice(&mut self, event: AgentEvent) -> Result<(), EngineError> {
+    pub(super) async fn notify_agent(&mut self, event: AgentEvent) -> Result<(), EngineError> {
         let input = AgentInput {
             node_view: self.local_view(),
             event,
         };
-        self.input(Input::Agent(Box::new(input))).await?;
+        self.feed(Input::Agent(Box::new(input))).await?;
 
         self.publish_pending_records();
-        self.check_work().await
+        self.update_pending_work().await
     }
 
     /// Copies the planned records that are not yet in a block to the status. Subscribers are woken
@@ -63,17 +63,20 @@ impl Runner {
             .validator
             .newest_pending_record()
             .map(|signed| signed.record.number);
-        let pending_records: Vec<WaitingChange> = self
+        let pending_records: Vec<PendingRecordStatus> = self
             .validator
-            .pending_changes(since(self.start))
+            .pending_changes(elapsed_since(self.started_at))
             .into_iter()
-            .map(|(signed, fault)| WaitingChange { signed, fault })
+            .map(|(signed, fault)| PendingRecordStatus {
+                signed,
+                seat_fault: fault,
+            })
             .collect();
 
         self.status.send_if_modified(|status| {
-            let should_notify = status.pending != newest_pending_epoch;
-            status.pending = newest_pending_epoch;
-            status.changes = pending_records;
+            let should_notify = status.newest_pending_epoch != newest_pending_epoch;
+            status.newest_pending_epoch = newest_pending_epoch;
+            status.pending_records = pending_records;
             should_notify
         });
     }
@@ -82,11 +85,11 @@ impl Runner {
     pub(super) async fn on_directive(
         &mut self,
         directive: Directive,
-        reply: Reply,
+        reply: DirectiveReplySender,
     ) -> Result<(), EngineError> {
-        let ticket = self.register_caller(Waiting::Directive(reply));
+        let ticket = self.register_caller(AgentCaller::Directive(reply));
         let directive = Box::new(directive);
-        self.notice(AgentEvent::Directive { directive, ticket })
+        self.notify_agent(AgentEvent::Directive { directive, ticket })
             .await
     }
 
@@ -94,11 +97,11 @@ impl Runner {
     ///
     /// The answer has no recovery state, because this node's seals are not replayed yet. The
     /// registry therefore does not count the introduction as complete, and repeats it.
-    pub(super) fn meet_before_replay(
+    pub(super) fn on_introduction_before_replay(
         &mut self,
-        introduction: Introduction,
+        introduction: RegistryIntroduction,
     ) -> Result<(), EngineError> {
-        let Introduction {
+        let RegistryIntroduction {
             starts,
             take_over,
             reply,
@@ -115,7 +118,7 @@ impl Runner {
         if let Ok(promises) = outcome
             && promises != stored_promises
         {
-            self.promises.keep(&self.data, promises)?;
+            self.promises.persist(&self.data_dir, promises)?;
         }
 
         let answer = DirectiveAnswer {
@@ -151,24 +154,27 @@ impl Runner {
         let event = AgentEvent::RecordGossiped {
             from,
             record: Box::new(record),
-            ticket: self.register_caller(Waiting::Gossip(token)),
+            ticket: self.register_caller(AgentCaller::Gossip(token)),
         };
-        self.notice(event).await
+        self.notify_agent(event).await
     }
 
     /// Passes the result of a long task to the agent.
-    pub(super) async fn on_task(&mut self, event: AgentEvent) -> Result<(), EngineError> {
+    pub(super) async fn on_agent_task_finished(
+        &mut self,
+        event: AgentEvent,
+    ) -> Result<(), EngineError> {
         // The task may have staged a draft or activated a record, and both contain seals.
-        self.note_seals();
-        self.notice(event).await
+        self.publish_seals();
+        self.notify_agent(event).await
     }
 
     /// Stores a caller, and returns the ticket under which the agent will answer it. Few callers
     /// wait at a time, because the agent answers each at once or when its one running task ends.
-    fn register_caller(&mut self, caller: Waiting) -> ReplyTicket {
-        self.tickets += 1;
-        let ticket = ReplyTicket(self.tickets);
-        self.waiting.insert(ticket, caller);
+    fn register_caller(&mut self, caller: AgentCaller) -> ReplyTicket {
+        self.tickets_issued += 1;
+        let ticket = ReplyTicket(self.tickets_issued);
+        self.agent_callers.insert(ticket, caller);
         ticket
     }
 
@@ -177,7 +183,7 @@ impl Runner {
         let head = self.chain.head();
         let staged = self.chain.recovery().staged();
         let mandate = *self.mandate.borrow();
-        let last_decided_at = self.status.borrow().last_decided;
+        let last_decided_at = self.status.borrow().last_decided_at;
 
         let peers = self.network.peers();
         let connected_peers = peers
@@ -200,7 +206,7 @@ impl Runner {
         LocalView {
             stored_promises: self.promises.get(),
             mandate,
-            highest_generation_in_chain: head.generation,
+            highest_generation_in_chain: head.authority_generation,
             head: StatedHead {
                 height: head.height(),
                 hash: Hash(head.hash.0),
@@ -208,42 +214,42 @@ impl Runner {
                 governing_epoch: head.validators.epoch(),
             },
             validators: Arc::clone(&head.validators),
-            validator_sets: self.chain.sets(),
+            validator_sets: self.chain.validator_sets(),
             newest_recovery_record: self.chain.recovery().newest_record(),
             staged_draft: staged.as_ref().map(|staged| StagedDraft {
                 ballot: staged.ballot,
                 draft: Box::new(EpochRecord::clone(&staged.draft)),
             }),
             staged_block: staged.and_then(|staged| Some(staged.block.clone()?.into())),
-            volume_unfitness: self.unfit.clone(),
-            is_data_lost: self.data.has_vanished(),
+            volume_unfitness: self.volume_unfitness.clone(),
+            is_data_lost: self.data_dir.has_vanished(),
             // Read errors are ignored here: if the store is failing, other code ends the process.
             forks: self.chain.forks().unwrap_or_default(),
             params: self.chain.params().unwrap_or_default(),
             has_fixed_administrators: self.chain.has_fixed_administrators(),
             connected_peers: connected_peers.collect(),
             closed_connections: closed_connections.collect(),
-            uptime: since(self.start),
+            uptime: elapsed_since(self.started_at),
             time_since_last_decision: last_decided_at.map(|at| at.elapsed()),
         }
     }
 
     /// Performs one effect of the agent. A long effect is spawned as a task, whose result reaches
-    /// the agent through [`Self::on_task`].
-    pub(super) fn perform_agent(&mut self, effect: AgentEffect) -> Result<(), EngineError> {
+    /// the agent through [`Self::on_agent_task_finished`].
+    pub(super) fn perform_agent_effect(&mut self, effect: AgentEffect) -> Result<(), EngineError> {
         match effect {
             AgentEffect::PersistPromises(promises) => {
-                self.promises.keep(&self.data, promises)?;
+                self.promises.persist(&self.data_dir, promises)?;
             }
             AgentEffect::AnswerDirective { ticket, answer } => {
-                if let Some(Waiting::Directive(reply)) = self.waiting.remove(&ticket)
+                if let Some(AgentCaller::Directive(reply)) = self.agent_callers.remove(&ticket)
                     && reply.send(*answer).is_err()
                 {
                     tracing::debug!("nobody waits for the result of a directive");
                 }
             }
             AgentEffect::ReportJudgement { ticket, judgement } => {
-                if let Some(Waiting::Gossip(token)) = self.waiting.remove(&ticket) {
+                if let Some(AgentCaller::Gossip(token)) = self.agent_callers.remove(&ticket) {
                     match judgement {
                         GossipJudgement::Accept => self.network.accept(token),
                         GossipJudgement::Ignore => self.network.ignore(token),
@@ -260,7 +266,8 @@ impl Runner {
             } => {
                 let block = adopted_block.map(Bytes::from);
                 let task = tasks::stage(self.jobs.clone(), task_id, ballot, draft, block);
-                self.tasks.spawn(tasks::within(time_left, task_id, task));
+                self.agent_tasks
+                    .spawn(tasks::run_with_timeout(time_left, task_id, task));
             }
             AgentEffect::ActivateRecord {
                 task_id,
@@ -270,7 +277,8 @@ impl Runner {
             } => {
                 let block = adopted_block.map(Bytes::from);
                 let task = tasks::activate(self.jobs.clone(), task_id, record, block);
-                self.tasks.spawn(tasks::within(time_left, task_id, task));
+                self.agent_tasks
+                    .spawn(tasks::run_with_timeout(time_left, task_id, task));
             }
             AgentEffect::FetchBlock {
                 task_id,
@@ -279,7 +287,8 @@ impl Runner {
                 time_left,
             } => {
                 let task = tasks::fetch(self.network.clone(), task_id, block_hash, holders);
-                self.tasks.spawn(tasks::within(time_left, task_id, task));
+                self.agent_tasks
+                    .spawn(tasks::run_with_timeout(time_left, task_id, task));
             }
             AgentEffect::GossipRecord(record) => {
                 // A random copy number keeps gossip from dropping a repetition as a duplicate.
@@ -290,7 +299,7 @@ impl Runner {
                 }
             }
             AgentEffect::ReportAuthorityFault { authority, .. } => {
-                self.note_misbehaviour(authority);
+                self.record_equivocator(authority);
             }
         }
         Ok(())
@@ -298,18 +307,21 @@ impl Runner {
 
     /// Records that this node's chain contradicts the authority, and returns the error that ends
     /// the engine. The volume keeps its data for investigation, and never votes again.
-    pub(super) fn conflict(&mut self, conflict: ChainConflict) -> EngineError {
+    pub(super) fn record_conflict(&mut self, conflict: ChainConflict) -> EngineError {
         let fatal_error = EngineError::Conflict(conflict);
         let detail = fatal_error.to_string();
         tracing::error!("{detail}");
 
-        self.unfit = Some(Unfitness::Conflict {
+        self.volume_unfitness = Some(Unfitness::Conflict {
             detail: detail.clone(),
         });
-        self.note_round();
+        self.publish_round_status();
 
         // The file keeps the node unfit after a restart.
-        if let Err(error) = self.data.write_record(CONFLICT_RECORD, detail.as_bytes()) {
+        if let Err(error) = self
+            .data_dir
+            .write_record(CONFLICT_RECORD, detail.as_bytes())
+        {
             tracing::error!(%error, "cannot record the conflict in the data directory");
         }
         fatal_error
@@ -325,7 +337,7 @@ impl Runner {
 
     /// Updates the highest seal of each validator, from the staged draft and the newest recovery
     /// record. The status exchange reports each seal back to its author, whose log may lack it.
-    pub(super) fn note_seals(&self) {
+    pub(super) fn publish_seals(&self) {
         let staged = self.chain.recovery().staged();
         let newest_record = self.chain.recovery().newest_record();
 
@@ -341,6 +353,6 @@ impl Runner {
             let bytes = borsh::to_vec(&note).expect("writing to a Vec does not fail");
             (author, Bytes::from(bytes))
         });
-        self.facts(|facts| facts.seals = encoded_seals.collect());
+        self.update_status_facts(|facts| facts.seals = encoded_seals.collect());
     }
 }

@@ -11,16 +11,16 @@ use axolotl_ledger::block::encode_record;
 
 use super::Runner;
 use crate::engine::{
-    Arrival, EngineError, StatusFacts,
-    disk::remember,
-    since,
-    status_book::encode_vote,
+    EngineError, StatusFacts, VoteArrival,
+    disk::persist_amnesia,
+    elapsed_since,
+    status_facts::encode_vote,
     worker::{CheckLimit, Job},
 };
 
 impl Runner {
     /// Queues a job for the worker, and cancels any preview that would needlessly delay the job.
-    pub(super) async fn job(&mut self, job: Job) -> Result<(), EngineError> {
+    pub(super) async fn submit_job(&mut self, job: Job) -> Result<(), EngineError> {
         self.previews.yield_to(&job);
         self.jobs
             .send(job)
@@ -46,7 +46,9 @@ impl Runner {
                         tracing::debug!(%error, "a heartbeat was not sent");
                     }
                 }
-                Effect::SetTimer { id, after } => self.timers.set(id, since(self.start) + after),
+                Effect::SetTimer { id, after } => {
+                    self.timers.set(id, elapsed_since(self.started_at) + after);
+                }
                 Effect::CancelTimer(id) => self.timers.cancel(id),
                 Effect::BuildBlock {
                     height,
@@ -58,8 +60,8 @@ impl Runner {
                 } => {
                     let record = record.as_deref().map(encode_record).map(Into::into);
                     let control = Arc::default();
-                    self.build = Some(((height, round), Arc::clone(&control)));
-                    self.job(Job::Build {
+                    self.requested_build = Some(((height, round), Arc::clone(&control)));
+                    self.submit_job(Job::Build {
                         height,
                         round,
                         budget,
@@ -72,7 +74,7 @@ impl Runner {
                 }
                 Effect::CancelBuild { height, round } => {
                     let cancelled_build = self
-                        .build
+                        .requested_build
                         .take_if(|(built_for, _)| *built_for == (height, round));
                     if let Some((_, control)) = cancelled_build {
                         control.cancel();
@@ -87,12 +89,12 @@ impl Runner {
                     ..
                 } => {
                     let control = Arc::default();
-                    self.check = Some((block, Arc::clone(&control)));
+                    self.requested_check = Some((block, Arc::clone(&control)));
                     let limit = CheckLimit {
                         control,
                         deadline: time_limit.map(|duration| Instant::now() + duration),
                     };
-                    self.job(Job::Check {
+                    self.submit_job(Job::Check {
                         height,
                         round,
                         block,
@@ -102,15 +104,15 @@ impl Runner {
                     .await?;
                 }
                 Effect::LiftCheckLimit { block, .. } => {
-                    if let Some((checked_block, control)) = &self.check
+                    if let Some((checked_block, control)) = &self.requested_check
                         && *checked_block == block
                     {
-                        control.lift();
+                        control.lift_limit();
                     }
                 }
                 Effect::CancelCheck { block, .. } => {
                     let cancelled_check = self
-                        .check
+                        .requested_check
                         .take_if(|(checked_block, _)| *checked_block == block);
                     if let Some((_, control)) = cancelled_check {
                         control.cancel();
@@ -123,24 +125,26 @@ impl Runner {
                         "a validator proposed a block that this node could not vote for"
                     );
                     self.status.send_modify(|status| {
-                        status.note_fault(proposer, fault);
+                        status.count_proposal_fault(proposer, fault);
                     });
                 }
                 Effect::Commit {
                     certificate,
                     block_bytes: bytes,
                 } => {
-                    self.job(Job::Commit { certificate, bytes }).await?;
+                    self.submit_job(Job::Commit { certificate, bytes }).await?;
                 }
-                Effect::StartSync { height_seen } => self.behind.send_modify(|highest_seen| {
-                    *highest_seen = height_seen.max(*highest_seen);
-                }),
+                Effect::StartSync { height_seen } => {
+                    self.height_seen_ahead.send_modify(|highest_seen| {
+                        *highest_seen = height_seen.max(*highest_seen);
+                    });
+                }
                 Effect::Misbehaviour(evidence) => self.report_equivocation(evidence),
                 Effect::AskHighestVotes => {
                     tracing::info!("asking the other validators for this node's last vote");
                     // Update the status first. The `Engine` handle may discard the answers unless
                     // the status shows that the amnesia check waits for them.
-                    self.note_round();
+                    self.publish_round_status();
                     self.network.ask_statuses();
                 }
                 Effect::Unfit { vote } => {
@@ -150,12 +154,12 @@ impl Runner {
                          twice. It follows the chain without voting; see `axolotl status`"
                     );
                 }
-                Effect::PersistAmnesia(amnesia) => remember(&self.data, amnesia)?,
+                Effect::PersistAmnesia(amnesia) => persist_amnesia(&self.data_dir, amnesia)?,
                 Effect::Sealed { epoch } => {
-                    self.data.note_commitments()?;
+                    self.data_dir.note_commitments()?;
                     self.status
-                        .send_modify(|status| status.sealed = Some(epoch));
-                    self.facts(|facts| facts.sealed = Some(epoch));
+                        .send_modify(|status| status.sealed_epoch = Some(epoch));
+                    self.update_status_facts(|facts| facts.sealed_epoch = Some(epoch));
                 }
                 Effect::SealLost { epoch } => {
                     tracing::error!(
@@ -164,14 +168,14 @@ impl Runner {
                          longer votes up to that epoch, and does not count as a survivor of it"
                     );
                 }
-                Effect::Agent(effect) => self.perform_agent(*effect)?,
+                Effect::Agent(effect) => self.perform_agent_effect(*effect)?,
                 Effect::Fatal(error) => return Err(error.into()),
             }
         }
 
         // Stop building the leader's heavy block once consensus no longer waits for that block.
         if !self.validator.driver().is_heavy_round()
-            && let Some(control) = self.heavy.take()
+            && let Some(control) = self.heavy_build_control.take()
         {
             control.cancel();
         }
@@ -180,7 +184,7 @@ impl Runner {
             self.publish_highest_votes();
         }
         self.publish_vote_arrivals();
-        self.note_round();
+        self.publish_round_status();
         Ok(())
     }
 
@@ -198,7 +202,7 @@ impl Runner {
     /// Logs the evidence against a validator, and adds it to the status.
     fn report_equivocation(&self, evidence: Evidence) {
         let validator = *evidence.validator();
-        self.note_misbehaviour(validator);
+        self.record_equivocator(validator);
         tracing::error!(
             %validator,
             ?evidence,
@@ -209,7 +213,7 @@ impl Runner {
         // The set of equivocators is bounded. Storing evidence only for its members bounds the
         // evidence too.
         self.status.send_modify(|status| {
-            if status.misbehaving.contains(&validator) {
+            if status.equivocators.contains(&validator) {
                 status.evidence.entry(validator).or_insert(evidence);
             }
         });
@@ -241,7 +245,10 @@ impl Runner {
 
     /// Relays the deferred messages that `message` disagrees with.
     pub(super) fn relay_contradicted(&mut self, message: &Message) {
-        for deferred in self.deferred.observe(self.validator.driver(), message) {
+        for deferred in self
+            .deferred_relays
+            .observe(self.validator.driver(), message)
+        {
             self.relay(deferred);
         }
     }
@@ -265,10 +272,10 @@ impl Runner {
     }
 
     /// Adds a validator or the authority to the status as having equivocated.
-    pub(super) fn note_misbehaviour(&self, key: PublicKey) {
+    pub(super) fn record_equivocator(&self, key: PublicKey) {
         self.status.send_if_modified(|status| {
-            let has_room = status.misbehaving.len() < MAX_MEMBERS;
-            has_room && status.misbehaving.insert(key)
+            let has_room = status.equivocators.len() < MAX_MEMBERS;
+            has_room && status.equivocators.insert(key)
         });
     }
 
@@ -286,49 +293,49 @@ impl Runner {
             Some((member.public_key, encode_vote(vote)))
         });
 
-        self.facts(|facts| facts.votes = highest_votes.collect());
+        self.update_status_facts(|facts| facts.highest_votes = highest_votes.collect());
     }
 
     /// Updates the highest vote that the status exchange reports back to one validator. The vote
     /// may have come too late to be logged, but still shows the validator that its votes arrive.
-    pub(super) fn note_vote_of(&self, validator: &PublicKey) {
+    pub(super) fn publish_highest_vote_of(&self, validator: &PublicKey) {
         let Some(vote) = self.validator.driver().highest_vote_of(validator) else {
             return;
         };
         let bytes = encode_vote(vote);
-        self.facts(|facts| facts.votes.insert(*validator, bytes));
+        self.update_status_facts(|facts| facts.highest_votes.insert(*validator, bytes));
     }
 
     /// Publishes when each validator's last vote arrived, and when this node last signed one.
     fn publish_vote_arrivals(&self) {
         let driver = self.validator.driver();
-        let to_instant = |consensus_time: Duration| self.start + consensus_time;
+        let to_instant = |consensus_time: Duration| self.started_at + consensus_time;
         let to_arrival = |vote: &LastVote| {
             let (round_trip, prevote_delay) = driver.latencies_of(&vote.validator);
-            Arrival {
+            VoteArrival {
                 validator: vote.validator,
                 height: vote.height,
-                at: to_instant(vote.last_seen_at),
+                last_seen_at: to_instant(vote.last_seen_at),
                 missing_since: vote.missing_since.map(to_instant),
                 unanswered_since: vote.unanswered_since.map(to_instant),
                 round_trip,
-                latency: prevote_delay,
+                prevote_delay,
             }
         };
         let last_signed = driver
             .last_signed()
             .map(|vote| ((vote.epoch, vote.height), to_instant(vote.signed_at)));
 
-        self.facts(|facts| {
-            facts.arrivals.votes.clear();
+        self.update_status_facts(|facts| {
+            facts.vote_arrivals.votes.clear();
             let arrivals = driver.last_votes().map(to_arrival);
-            facts.arrivals.votes.extend(arrivals);
-            facts.arrivals.signed = last_signed;
+            facts.vote_arrivals.votes.extend(arrivals);
+            facts.vote_arrivals.last_signed = last_signed;
         });
     }
 
     /// Changes the data for the status exchange under its lock, and discards the closure's result.
-    pub(super) fn facts<T>(&self, update: impl FnOnce(&mut StatusFacts) -> T) {
-        drop(update(&mut self.book.lock()));
+    pub(super) fn update_status_facts<T>(&self, update: impl FnOnce(&mut StatusFacts) -> T) {
+        drop(update(&mut self.status_facts.lock()));
     }
 }

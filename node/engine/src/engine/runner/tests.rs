@@ -12,7 +12,7 @@ use axolotl_consensus::{Input, LogEntry, LogRecord, agent::Unfitness};
 use axolotl_storage::data_dir::CONFLICT_RECORD;
 
 use self::bench::{Bench, ballot, key, other_start, start, testimony, wait};
-use crate::engine::{ChainConflict, EngineError, Introduction, worker::Done};
+use crate::engine::{ChainConflict, EngineError, RegistryIntroduction, worker::WorkerOutput};
 
 const OLD: Epoch = Epoch(0);
 
@@ -40,18 +40,21 @@ async fn a_registry_accepted_before_the_replay_fences_others_and_gets_no_recover
     let mut bench = Bench::new().await;
     for (start, refusal) in [(start(), None), (other_start(), Some("other_store"))] {
         let (reply, answer) = tokio::sync::oneshot::channel();
-        let introduction = Introduction {
+        let introduction = RegistryIntroduction {
             starts: vec![start],
             take_over: false,
             reply,
         };
-        bench.runner.meet_before_replay(introduction).unwrap();
+        bench
+            .runner
+            .on_introduction_before_replay(introduction)
+            .unwrap();
         let answer = answer.await.unwrap();
         assert_eq!(answer.outcome.err().map(|why| why.code()), refusal);
         assert_eq!(answer.recovery, None);
         bench = Box::pin(bench.restarted()).await;
     }
-    assert_eq!(bench.runner.promises.get().met, Some(start()));
+    assert_eq!(bench.runner.promises.get().accepted_start, Some(start()));
 }
 
 #[tokio::test]
@@ -98,7 +101,7 @@ async fn a_seal_is_vetoed_shortly_after_startup_or_a_decided_block() {
     let mut bench = Bench::new().await;
     bench.obeyed(meet(&[start()])).await;
     // Just started.
-    bench.runner.start = std::time::Instant::now();
+    bench.runner.started_at = std::time::Instant::now();
     let survey_of =
         |answer: axolotl_common::registry_api::RecoveryAnswer| answer.seal_preview.unwrap();
     let answer = survey_of(bench.obeyed(survey(ballot(1), OLD)).await);
@@ -109,7 +112,7 @@ async fn a_seal_is_vetoed_shortly_after_startup_or_a_decided_block() {
     // Votes decided a block.
     let decided = |bench: &mut Bench, at| {
         let status = &bench.runner.status;
-        status.send_modify(|status| status.last_decided = at);
+        status.send_modify(|status| status.last_decided_at = at);
     };
     decided(&mut bench, Some(std::time::Instant::now()));
     let why = bench.refused(seal(ballot(1), OLD)).await;
@@ -143,13 +146,13 @@ async fn a_sealed_node_stays_sealed_and_does_not_vote_after_a_restart() {
     bench
         .runner
         .promises
-        .keep(&bench.runner.data, promised)
+        .persist(&bench.runner.data_dir, promised)
         .unwrap();
     bench = Box::pin(bench.restarted()).await;
     assert_eq!(bench.runner.validator.driver().sealed_epoch(), None);
     let answer = bench.obeyed(seal(ballot(1), OLD)).await;
     let statement = answer.statement.unwrap();
-    let sets = bench.runner.chain.sets();
+    let sets = bench.runner.chain.validator_sets();
     let chain = bench.runner.chain.spec().chain;
     assert_eq!(statement.check(&chain, &sets), Ok(()));
     assert_eq!(statement.statement.author, bench.key.public());
@@ -157,13 +160,13 @@ async fn a_sealed_node_stays_sealed_and_does_not_vote_after_a_restart() {
         (answer.sealed, statement.statement.sealed),
         (Some(OLD), OLD)
     );
-    assert_eq!(bench.book().sealed, Some(OLD));
+    assert_eq!(bench.book().sealed_epoch, Some(OLD));
     // After the seal: it is known at once, also where a veto would stand against a new one.
     bench = Box::pin(bench.restarted()).await;
-    bench.runner.start = std::time::Instant::now();
+    bench.runner.started_at = std::time::Instant::now();
     assert_eq!(bench.runner.validator.driver().sealed_epoch(), Some(OLD));
-    assert_eq!(bench.book().sealed, Some(OLD));
-    assert_eq!(bench.runner.status.borrow().sealed, Some(OLD));
+    assert_eq!(bench.book().sealed_epoch, Some(OLD));
+    assert_eq!(bench.runner.status.borrow().sealed_epoch, Some(OLD));
     let again = bench.obeyed(seal(ballot(1), OLD)).await.statement.unwrap();
     assert_eq!(again.statement, statement.statement);
     for peer in [2, 3] {
@@ -171,7 +174,7 @@ async fn a_sealed_node_stays_sealed_and_does_not_vote_after_a_restart() {
         bench.input(testimony(from, vote)).await;
     }
     bench.input(Input::HasWork(true)).await;
-    assert!(!bench.runner.status.borrow().voting);
+    assert!(!bench.runner.status.borrow().is_voting);
     assert_eq!(bench.runner.validator.driver().round(), None);
 }
 
@@ -187,7 +190,7 @@ async fn a_node_with_a_wrong_volume_damaged_log_or_lost_seal_refuses_to_seal() {
     // A log that is damaged, or a chain that contradicts a record.
     let mut bench = Bench::new().await;
     bench.obeyed(meet(&[start()])).await;
-    bench.runner.unfit = Some(Unfitness::DamagedLog);
+    bench.runner.volume_unfitness = Some(Unfitness::DamagedLog);
     let why = bench.refused(seal(ballot(1), OLD)).await;
     assert_eq!(why, "unfit_damaged_log");
     // A seal that others know of only.
@@ -197,8 +200,8 @@ async fn a_node_with_a_wrong_volume_damaged_log_or_lost_seal_refuses_to_seal() {
     bench.input(Input::SealSeen(note)).await;
     let why = bench.refused(seal(ballot(1), OLD)).await;
     assert_eq!(why, "unfit_lost_seal");
-    assert!(bench.book().unfit, "and it says so");
-    assert!(bench.runner.status.borrow().unfit.is_some());
+    assert!(bench.book().is_unfit, "and it says so");
+    assert!(bench.runner.status.borrow().unfitness.is_some());
     assert_eq!(bench.runner.validator.driver().sealed_epoch(), None);
 }
 
@@ -209,21 +212,21 @@ async fn a_node_that_sees_an_unknown_vote_by_its_own_key_is_unfit_even_after_a_r
         let (from, vote) = (key(peer).public(), None);
         bench.input(testimony(from, vote)).await;
     }
-    assert!(bench.runner.status.borrow().voting);
-    assert!(!bench.book().unfit);
+    assert!(bench.runner.status.borrow().is_voting);
+    assert!(!bench.book().is_unfit);
     let own = bench.key.clone();
     bench
         .vote(&own, VoteKind::Prevote, Some(Hash([9; 32])))
         .await;
-    let unfit = bench.runner.status.borrow().unfit.clone();
+    let unfit = bench.runner.status.borrow().unfitness.clone();
     assert_eq!(unfit, Some(Unfitness::LostVote));
-    assert!(bench.book().unfit && !bench.runner.status.borrow().voting);
+    assert!(bench.book().is_unfit && !bench.runner.status.borrow().is_voting);
     bench.obeyed(meet(&[start()])).await;
     let why = bench.refused(seal(ballot(1), OLD)).await;
     assert_eq!(why, "unfit_lost_vote");
     bench = Box::pin(bench.restarted()).await;
     assert_eq!(
-        bench.runner.status.borrow().unfit,
+        bench.runner.status.borrow().unfitness,
         Some(Unfitness::LostVote),
         "a restart forgets it"
     );
@@ -287,7 +290,7 @@ async fn a_recovery_without_a_locked_block_seals_stages_and_activates_the_new_ep
         Some(OLD),
         "and is no hindrance"
     );
-    assert!(bench.runner.work, "the record must come into a block");
+    assert!(bench.runner.has_work, "the record must come into a block");
     for peer in [2, 5] {
         let (from, vote) = (key(peer).public(), None);
         bench.input(testimony(from, vote)).await;
@@ -391,24 +394,39 @@ async fn a_record_that_contradicts_the_chain_ends_the_engine_and_marks_the_node_
     bench.decide().await;
     let ended = bench.ended(Directive::EpochRecord { record }).await;
     assert!(matches!(ended, EngineError::Conflict(_)), "{ended}");
-    assert!(bench.runner.status.borrow().unfit.is_some());
-    assert!(bench.book().unfit);
-    let noted = bench.runner.data.record(CONFLICT_RECORD).unwrap().unwrap();
+    assert!(bench.runner.status.borrow().unfitness.is_some());
+    assert!(bench.book().is_unfit);
+    let noted = bench
+        .runner
+        .data_dir
+        .record(CONFLICT_RECORD)
+        .unwrap()
+        .unwrap();
     assert_eq!(String::from_utf8(noted).unwrap(), ended.to_string());
 }
 
 #[tokio::test]
 async fn a_conflict_reported_by_the_worker_is_stored_and_ends_the_engine() {
     let mut bench = Bench::new().await;
-    let two_blocks = ChainConflict::Epochs {
+    let two_blocks = ChainConflict::DecidedByEndedEpoch {
         block: Hash([1; 32]),
         height: Height(1),
         decided_by: OLD,
         in_force: Epoch(1),
     };
-    let ended = bench.runner.on_done(Done::Conflict(two_blocks)).await;
+    let ended = bench
+        .runner
+        .on_worker_output(WorkerOutput::Conflict(two_blocks))
+        .await;
     assert!(matches!(ended, Err(EngineError::Conflict(_))));
-    assert!(bench.runner.data.record(CONFLICT_RECORD).unwrap().is_some());
+    assert!(
+        bench
+            .runner
+            .data_dir
+            .record(CONFLICT_RECORD)
+            .unwrap()
+            .is_some()
+    );
 }
 
 #[tokio::test]
@@ -459,7 +477,7 @@ async fn a_validator_that_signs_two_conflicting_precommits_is_reported() {
     }
     wait("the evidence", &mut bench, |bench| {
         let status = bench.runner.status.borrow();
-        status.misbehaving.iter().eq([&liar.public()])
+        status.equivocators.iter().eq([&liar.public()])
     })
     .await;
 }
@@ -480,7 +498,7 @@ async fn a_second_record_for_the_same_epoch_is_refused_and_the_authority_is_repo
     assert_eq!(why, "second_record");
     let status = bench.runner.status.borrow().clone();
     let authority = bench.runner.chain.spec().authorities.genesis_key;
-    assert!(status.misbehaving.iter().eq(&authority), "{status:?}");
+    assert!(status.equivocators.iter().eq(&authority), "{status:?}");
     let validators = &bench.runner.chain.head().validators;
     assert_eq!(validators.record_hash(), in_force, "the first one stays");
 }
@@ -501,20 +519,24 @@ async fn consensus_does_not_start_while_the_consensus_log_is_ahead_of_the_chain(
     }
     bench.runner.log.sync().unwrap();
     let runner = &bench.runner;
-    let previous = super::PreviousRun::read(&runner.data, &runner.log, &runner.chain).unwrap();
+    let previous = super::PreviousRun::read(&runner.data_dir, &runner.log, &runner.chain).unwrap();
     let (_introduce, mut introductions) = tokio::sync::mpsc::channel(1);
     let (_done, mut answers) = tokio::sync::mpsc::channel(1);
     let shutdown = tokio_util::sync::CancellationToken::new();
     tokio::select! {
         biased;
-        _ = bench.runner.regain(&previous, &mut introductions, &mut answers, &shutdown) => panic!("started without its blocks"),
+        _ = bench.runner.regain_lost_blocks(&previous, &mut introductions, &mut answers, &shutdown) => panic!("started without its blocks"),
         () = std::future::ready(()) => {}
     }
-    assert_eq!(bench.runner.status.borrow().regains, Some(Height(69)));
+    assert_eq!(
+        bench.runner.status.borrow().height_to_regain,
+        Some(Height(69))
+    );
     shutdown.cancel();
-    let regained = bench
-        .runner
-        .regain(&previous, &mut introductions, &mut answers, &shutdown);
+    let regained =
+        bench
+            .runner
+            .regain_lost_blocks(&previous, &mut introductions, &mut answers, &shutdown);
     assert!(regained.await.unwrap().is_break(), "a shutdown starts it");
 }
 
@@ -522,9 +544,9 @@ async fn consensus_does_not_start_while_the_consensus_log_is_ahead_of_the_chain(
 async fn a_restarted_node_answers_the_amnesia_check_from_its_log() {
     let mut bench = Bench::new().await;
     bench.decide().await;
-    let before = bench.book().votes.clone();
+    let before = bench.book().highest_votes.clone();
     assert!(before.contains_key(&key(2).public()));
     bench = Box::pin(bench.restarted()).await;
-    assert_eq!(bench.book().votes, before);
-    assert!(!bench.book().unfit);
+    assert_eq!(bench.book().highest_votes, before);
+    assert!(!bench.book().is_unfit);
 }

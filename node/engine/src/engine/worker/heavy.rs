@@ -22,28 +22,28 @@ use axolotl_ledger::{
 };
 use axolotl_txpool::{BestTransactions, TxPool};
 
-use super::{Control, base_fee_above};
+use super::{JobControl, base_fee_above};
 
 /// Builds heavy blocks, either as the leader or at the same time as the leader.
 pub(super) struct HeavyBuilder {
     /// Limit on the wall time of one attempt.
     timeout: Duration,
     /// Limit on the CPU time of a transaction.
-    cpu_time: Duration,
+    cpu_time_limit: Duration,
     /// The total CPU time of the unfinished attempts of each transaction above the gas cap. The
     /// attempts are added up because, on a busy machine, no single one might reach the limit.
-    spent: BTreeMap<B256, Duration>,
+    cpu_time_used: BTreeMap<B256, Duration>,
     /// The transactions in the txpool that have been too slow for exactly one ordinary block.
-    missed_once: BTreeSet<B256>,
+    too_slow_once: BTreeSet<B256>,
 }
 
 impl Default for HeavyBuilder {
     fn default() -> Self {
         Self {
             timeout: HEAVY_TIMEOUT,
-            cpu_time: MAX_TRANSACTION_TIME,
-            spent: BTreeMap::new(),
-            missed_once: BTreeSet::new(),
+            cpu_time_limit: MAX_TRANSACTION_TIME,
+            cpu_time_used: BTreeMap::new(),
+            too_slow_once: BTreeSet::new(),
         }
     }
 }
@@ -53,14 +53,14 @@ impl HeavyBuilder {
     /// the second time. A single miss may be due to a stall of the machine, and a transaction that
     /// is wrongly marked could wait long in the queue of heavy ones.
     pub(super) fn note_too_slow(&mut self, txpool: &TxPool, hashes: Vec<B256>) {
-        self.missed_once.retain(|hash| txpool.contains(hash));
+        self.too_slow_once.retain(|hash| txpool.contains(hash));
 
         for hash in hashes {
-            let has_missed_before = self.missed_once.remove(&hash);
+            let has_missed_before = self.too_slow_once.remove(&hash);
             if has_missed_before {
                 txpool.mark_heavy(&hash);
             } else {
-                self.missed_once.insert(hash);
+                self.too_slow_once.insert(hash);
             }
         }
     }
@@ -72,7 +72,7 @@ impl HeavyBuilder {
         (chain, txpool): (&Chain, &TxPool),
         attributes: BlockAttributes,
         tx: Tx,
-        control: &Control,
+        control: &JobControl,
     ) -> Result<ExecutedBlock, ExecutionError> {
         let hash = tx.hash();
         txpool.bound_sender_of(&hash);
@@ -80,10 +80,10 @@ impl HeavyBuilder {
         let limit = HeavyLimit {
             control,
             deadline: Instant::now() + self.timeout,
-            cpu: CpuBudget::new(self.cpu_time),
+            cpu_budget: CpuBudget::new(self.cpu_time_limit),
             fits_gas_cap: tx.gas_limit() <= TRANSACTION_GAS_CAP,
         };
-        let mut source = Alone {
+        let mut source = SingleTxSource {
             tx: Some(tx),
             pool: txpool.best(base_fee_above(chain)),
             is_interrupted: false,
@@ -109,16 +109,18 @@ impl HeavyBuilder {
     /// Sets an interrupted transaction aside if its own cost is to blame. If the machine was merely
     /// too busy, leaves the transaction in the txpool for another attempt.
     fn set_aside_or_retry(&mut self, txpool: &TxPool, hash: B256, limit: &HeavyLimit<'_>) {
-        let mut cpu_time_used = self.cpu_time.saturating_sub(limit.cpu.left());
+        let mut cpu_time_used = self
+            .cpu_time_limit
+            .saturating_sub(limit.cpu_budget.remaining());
         if !limit.fits_gas_cap {
-            self.spent.retain(|hash, _| txpool.contains(hash));
-            cpu_time_used += self.spent.get(&hash).copied().unwrap_or_default();
-            self.spent.insert(hash, cpu_time_used);
+            self.cpu_time_used.retain(|hash, _| txpool.contains(hash));
+            cpu_time_used += self.cpu_time_used.get(&hash).copied().unwrap_or_default();
+            self.cpu_time_used.insert(hash, cpu_time_used);
         }
 
         // Before the round is over, nothing but the transaction's own limits can interrupt it.
         let has_hit_own_limit = !limit.is_round_over();
-        if has_hit_own_limit || cpu_time_used >= self.cpu_time {
+        if has_hit_own_limit || cpu_time_used >= self.cpu_time_limit {
             txpool.set_aside(&hash);
         } else {
             tracing::warn!(
@@ -131,9 +133,9 @@ impl HeavyBuilder {
 
 /// The time limit of a heavy transaction: the round's deadline and, above the gas cap, CPU time.
 struct HeavyLimit<'a> {
-    control: &'a Control,
+    control: &'a JobControl,
     deadline: Instant,
-    cpu: CpuBudget,
+    cpu_budget: CpuBudget,
     /// Whether the transaction's gas limit is within the cap. Gas then bounds its work, so a slow
     /// CPU may use the whole timeout for it.
     fits_gas_cap: bool,
@@ -152,7 +154,7 @@ impl TimeLimit for HeavyLimit<'_> {
         } else if self.fits_gas_cap {
             Duration::MAX
         } else {
-            self.cpu.left()
+            self.cpu_budget.remaining()
         })
     }
 
@@ -162,14 +164,14 @@ impl TimeLimit for HeavyLimit<'_> {
 }
 
 /// A source of transactions that yields a single one.
-struct Alone {
+struct SingleTxSource {
     tx: Option<Tx>,
     /// Used only to report to the txpool why the transaction was skipped or discarded.
     pool: BestTransactions,
     is_interrupted: bool,
 }
 
-impl TxSource for Alone {
+impl TxSource for SingleTxSource {
     fn next(&mut self) -> Option<Tx> {
         self.tx.take()
     }

@@ -1,6 +1,6 @@
 //! Time limits for building and checking blocks.
 //!
-//! The runner keeps a [`Control`] for each build and check that it requests, and cancels the job
+//! The runner keeps a [`JobControl`] for each build and check that it requests, and cancels the job
 //! when the result is no longer needed. The worker reads the control between any two expensive
 //! steps of the EVM, so a commit never has to wait behind a useless execution.
 //!
@@ -36,20 +36,20 @@ const MAX_QUICK_TRANSACTION_GAS: u64 = 300_000;
 
 /// Lets the runner cancel a build or check on the worker's thread, or lift a check's time limit.
 #[derive(Debug, Default)]
-pub(in crate::engine) struct Control {
+pub(in crate::engine) struct JobControl {
     cancelled: AtomicBool,
-    unlimited: AtomicBool,
+    is_limit_lifted: AtomicBool,
 }
 
-impl Control {
+impl JobControl {
     /// Cancels the execution.
     pub(in crate::engine) fn cancel(&self) {
         self.cancelled.store(true, Ordering::Relaxed);
     }
 
     /// Removes the time limit, so that the block is executed to its end.
-    pub(in crate::engine) fn lift(&self) {
-        self.unlimited.store(true, Ordering::Relaxed);
+    pub(in crate::engine) fn lift_limit(&self) {
+        self.is_limit_lifted.store(true, Ordering::Relaxed);
     }
 
     pub(in crate::engine) fn is_cancelled(&self) -> bool {
@@ -60,7 +60,7 @@ impl Control {
 /// The time limit of a check. A check without a deadline can still be cancelled.
 #[derive(Clone, Debug)]
 pub(in crate::engine) struct CheckLimit {
-    pub(in crate::engine) control: Arc<Control>,
+    pub(in crate::engine) control: Arc<JobControl>,
     /// `None` if a quorum supported the block when the check was requested.
     pub(in crate::engine) deadline: Option<Instant>,
 }
@@ -68,7 +68,7 @@ pub(in crate::engine) struct CheckLimit {
 impl CheckLimit {
     /// Returns whether the deadline applies, which is the case until a quorum supports the block.
     pub(super) fn is_limited(&self) -> bool {
-        self.deadline.is_some() && !self.control.unlimited.load(Ordering::Relaxed)
+        self.deadline.is_some() && !self.control.is_limit_lifted.load(Ordering::Relaxed)
     }
 }
 
@@ -95,42 +95,42 @@ impl TimeLimit for CheckLimit {
 /// The time limits of a build: one for the whole block, and within it one for each transaction.
 #[derive(Debug)]
 pub(super) struct BuildLimit<'a> {
-    control: &'a Control,
+    control: &'a JobControl,
     /// When the block stops taking transactions. It moves earlier as time is reserved for roots.
-    block: Cell<Instant>,
+    block_deadline: Cell<Instant>,
     /// When the current transaction is interrupted. It is `None` before the first transaction,
     /// because the mandatory parts of a block have no time limit.
-    transaction: Cell<Option<Instant>>,
+    transaction_deadline: Cell<Option<Instant>>,
     root_cost: RootCost,
     /// The number of accounts and storage slots that the block changes so far.
-    keys: Cell<u32>,
+    changed_keys: Cell<u32>,
     /// When the last transaction ended. After the final one, the computation of the roots starts.
-    executed: Cell<Instant>,
+    last_transaction_ended_at: Cell<Instant>,
 }
 
 impl<'a> BuildLimit<'a> {
-    pub(super) fn new(control: &'a Control, budget: Duration, root_cost: RootCost) -> Self {
+    pub(super) fn new(control: &'a JobControl, budget: Duration, root_cost: RootCost) -> Self {
         let now = Instant::now();
         Self {
             control,
-            block: Cell::new(now + budget),
-            transaction: Cell::new(None),
+            block_deadline: Cell::new(now + budget),
+            transaction_deadline: Cell::new(None),
             root_cost,
-            keys: Cell::new(0),
-            executed: Cell::new(now),
+            changed_keys: Cell::new(0),
+            last_transaction_ended_at: Cell::new(now),
         }
     }
 
     /// Returns how long the roots took to compute. Call this right after the build.
     pub(super) fn roots_time(&self) -> Duration {
-        self.executed.get().elapsed()
+        self.last_transaction_ended_at.get().elapsed()
     }
 
     /// Returns the estimated cost of roots, updated with this block's. Call this right after the
     /// build.
     pub(super) fn measured_root_cost(&self) -> RootCost {
         let mut cost = self.root_cost;
-        cost.record(self.keys.get(), self.roots_time());
+        cost.record(self.changed_keys.get(), self.roots_time());
         cost
     }
 }
@@ -140,49 +140,50 @@ impl TimeLimit for BuildLimit<'_> {
         if self.control.is_cancelled() {
             return Some(Duration::ZERO);
         }
-        Some(match self.transaction.get() {
+        Some(match self.transaction_deadline.get() {
             Some(deadline) => deadline.saturating_duration_since(Instant::now()),
             None => Duration::MAX,
         })
     }
 
     fn is_optional(&self) -> bool {
-        self.transaction.get().is_some()
+        self.transaction_deadline.get().is_some()
     }
 
     fn reserve(&self, key_count: u32) {
-        let deadline = self.block.get();
-        let reserved_time = self.root_cost.of(key_count);
-        self.block
+        let deadline = self.block_deadline.get();
+        let reserved_time = self.root_cost.time_for(key_count);
+        self.block_deadline
             .set(deadline.checked_sub(reserved_time).unwrap_or(deadline));
 
-        self.keys.set(self.keys.get().saturating_add(key_count));
-        self.executed.set(Instant::now());
+        self.changed_keys
+            .set(self.changed_keys.get().saturating_add(key_count));
+        self.last_transaction_ended_at.set(Instant::now());
     }
 }
 
 /// A source that yields the txpool's best transactions until the block's budget is used up, and
 /// records those that do not finish in their slice.
-pub(super) struct Timed<'a> {
-    inner: BestTransactions,
+pub(super) struct BudgetedTxSource<'a> {
+    candidates: BestTransactions,
     limit: &'a BuildLimit<'a>,
     /// Called when the block has all its transactions, with the preview and the number of trie keys
     /// that the block changes.
-    on_closed: &'a dyn Fn(&Block, usize),
+    on_block_closed: &'a dyn Fn(&Block, usize),
     budget: Duration,
     /// Whether the budget is large enough for fair attempts. See [`FAIR_BUDGET_DIVISOR`].
-    is_fair: bool,
+    is_budget_fair: bool,
     /// When the current transaction started.
-    began: Instant,
+    transaction_started_at: Instant,
     /// The time that the current transaction was given.
-    slice: Duration,
+    transaction_slice: Duration,
     /// The total time spent on interrupted transactions.
-    lost: Duration,
+    wasted_time: Duration,
     /// The interrupted transactions that had a fair attempt.
-    pub(super) too_slow: Vec<B256>,
+    pub(super) too_slow_transactions: Vec<B256>,
 }
 
-impl<'a> Timed<'a> {
+impl<'a> BudgetedTxSource<'a> {
     /// Creates the source for one block. `max_budget` is the largest budget that a block may have.
     pub(super) fn new(
         candidates: BestTransactions,
@@ -193,15 +194,15 @@ impl<'a> Timed<'a> {
     ) -> Self {
         let now = Instant::now();
         Self {
-            inner: candidates,
+            candidates,
             limit,
-            on_closed,
+            on_block_closed: on_closed,
             budget,
-            is_fair: budget >= max_budget / FAIR_BUDGET_DIVISOR,
-            began: now,
-            slice: Duration::ZERO,
-            lost: Duration::ZERO,
-            too_slow: Vec::new(),
+            is_budget_fair: budget >= max_budget / FAIR_BUDGET_DIVISOR,
+            transaction_started_at: now,
+            transaction_slice: Duration::ZERO,
+            wasted_time: Duration::ZERO,
+            too_slow_transactions: Vec::new(),
         }
     }
 
@@ -210,50 +211,56 @@ impl<'a> Timed<'a> {
     }
 }
 
-impl TxSource for Timed<'_> {
+impl TxSource for BudgetedTxSource<'_> {
     fn next(&mut self) -> Option<Tx> {
         loop {
             let now = Instant::now();
-            self.limit.executed.set(now);
-            let time_left = self.limit.block.get().saturating_duration_since(now);
+            self.limit.last_transaction_ended_at.set(now);
+            let time_left = self
+                .limit
+                .block_deadline
+                .get()
+                .saturating_duration_since(now);
             if time_left.is_zero() || self.limit.control.is_cancelled() {
                 return None;
             }
 
-            let tx = self.inner.next()?;
-            self.began = now;
+            let tx = self.candidates.next()?;
+            self.transaction_started_at = now;
 
             // Keep the rest of the budget for quick transactions, or a few slow ones could leave
             // every block empty.
-            let has_wasted_full_slice = self.lost >= self.full_slice();
+            let has_wasted_full_slice = self.wasted_time >= self.full_slice();
             if has_wasted_full_slice && tx.gas_limit() > MAX_QUICK_TRANSACTION_GAS {
-                self.inner.skip_sender(&tx, &SkipReason::Time);
+                self.candidates.skip_sender(&tx, &SkipReason::Time);
                 continue;
             }
 
-            self.slice = time_left.min(self.full_slice());
-            self.limit.transaction.set(Some(now + self.slice));
+            self.transaction_slice = time_left.min(self.full_slice());
+            self.limit
+                .transaction_deadline
+                .set(Some(now + self.transaction_slice));
             return Some(tx);
         }
     }
 
     fn skip_sender(&mut self, tx: &Tx, reason: &SkipReason) {
-        self.inner.skip_sender(tx, reason);
+        self.candidates.skip_sender(tx, reason);
     }
 
     fn discard(&mut self, tx: &Tx, error: &TransactionError) {
-        self.inner.discard(tx, error);
+        self.candidates.discard(tx, error);
     }
 
     fn closed(&mut self, preview: &Block) {
         // Each transaction counts as one more key, for the tries of transactions and receipts.
-        let key_count = self.limit.keys.get() as usize + preview.transactions.len();
-        (self.on_closed)(preview, key_count);
+        let key_count = self.limit.changed_keys.get() as usize + preview.transactions.len();
+        (self.on_block_closed)(preview, key_count);
     }
 
     fn interrupted(&mut self, tx: &Tx) {
-        self.lost += self.began.elapsed();
-        self.inner.interrupted(tx);
+        self.wasted_time += self.transaction_started_at.elapsed();
+        self.candidates.interrupted(tx);
         if self.limit.control.is_cancelled() {
             return;
         }
@@ -261,9 +268,9 @@ impl TxSource for Timed<'_> {
         // A transaction is not to blame if the block's budget was small, or little of it was left.
         // Judge by the time that the transaction was given, not by the time that it used: a
         // precompile that cannot finish within the slice is not even started.
-        let had_fair_attempt = self.is_fair && self.slice >= self.full_slice();
+        let had_fair_attempt = self.is_budget_fair && self.transaction_slice >= self.full_slice();
         if had_fair_attempt {
-            self.too_slow.push(tx.hash());
+            self.too_slow_transactions.push(tx.hash());
         }
     }
 }

@@ -33,7 +33,7 @@ impl Default for RootCost {
 
 impl RootCost {
     /// Returns the time to reserve for `key_count` keys.
-    pub(super) fn of(self, key_count: u32) -> Duration {
+    pub(super) fn time_for(self, key_count: u32) -> Duration {
         self.0.saturating_mul(key_count)
     }
 

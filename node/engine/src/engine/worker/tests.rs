@@ -14,7 +14,7 @@ use super::*;
 struct World {
     _dir: tempfile::TempDir,
     worker: Worker,
-    answers: mpsc::Receiver<Done>,
+    answers: mpsc::Receiver<WorkerOutput>,
     blocks: Vec<SyncBlock>,
 }
 
@@ -108,7 +108,7 @@ impl World {
     fn apply(&mut self, blocks: &[SyncBlock]) -> Result<Height, ApplyError> {
         let (reply, answer) = oneshot::channel();
         assert!(
-            self.worker.apply(blocks, reply).is_ok(),
+            self.worker.apply_blocks(blocks, reply).is_ok(),
             "nothing of this is fatal"
         );
         answer.blocking_recv().unwrap()
@@ -128,7 +128,7 @@ impl World {
             (height, Round(0)),
             (budget, true),
             (None, None),
-            &Control::default(),
+            &JobControl::default(),
         )
     }
 
@@ -211,7 +211,10 @@ fn a_commit_at_a_height_that_sync_has_stored_succeeds_only_for_the_same_block() 
     let heads = std::iter::from_fn(|| world.answers.try_recv().ok());
     assert!(matches!(
         heads.last(),
-        Some(Done::Head { decided: false, .. })
+        Some(WorkerOutput::HeadChanged {
+            is_decided_by_votes: false,
+            ..
+        })
     ));
 }
 
@@ -227,7 +230,7 @@ fn a_proposed_block_is_valid_only_if_it_decodes_and_matches_its_hash() {
     ] {
         assert!(world.check(Height(1), block, &bytes).is_ok());
         match world.answers.try_recv() {
-            Ok(Done::Checked { verdict, .. }) => {
+            Ok(WorkerOutput::Checked { verdict, .. }) => {
                 assert_eq!(verdict == ExecutionVerdict::Valid, valid, "{verdict:?}");
             }
             _ => panic!("no judgement"),
@@ -243,7 +246,7 @@ fn a_block_an_hour_ahead_of_the_clock_is_accepted_only_with_a_quorum() {
     let (bytes, hash) = (blocks[0].block.to_vec(), blocks[0].proof.block().unwrap());
     assert!(world.check(Height(1), hash, &bytes).is_ok());
     match world.answers.try_recv() {
-        Ok(Done::Checked {
+        Ok(WorkerOutput::Checked {
             verdict: ExecutionVerdict::NotYet,
             ..
         }) => {}
@@ -261,7 +264,7 @@ fn a_block_an_hour_ahead_of_the_clock_is_accepted_only_with_a_quorum() {
     assert!(checked.is_ok());
     assert!(matches!(
         world.answers.try_recv(),
-        Ok(Done::Checked {
+        Ok(WorkerOutput::Checked {
             verdict: ExecutionVerdict::Valid,
             ..
         })
@@ -270,12 +273,14 @@ fn a_block_an_hour_ahead_of_the_clock_is_accepted_only_with_a_quorum() {
     assert_eq!(world.apply(&blocks).ok(), Some(Height(4)));
     assert!(world.build(Height(5)).is_ok());
     let built = std::iter::from_fn(|| world.answers.try_recv().ok()).find_map(|done| match done {
-        Done::Built { bytes, .. } => Some(bytes),
+        WorkerOutput::Built {
+            block_bytes: bytes, ..
+        } => Some(bytes),
         _ => None,
     });
     let block = world
         .worker
-        .execute_with(&built.unwrap(), &Unlimited)
+        .execute_on_tip(&built.unwrap(), &Unlimited)
         .ok()
         .unwrap();
     assert_eq!(block.block.header.timestamp, far, "time never runs back");
@@ -299,7 +304,7 @@ fn a_child_of_a_head_in_the_future_may_have_its_timestamp_but_no_later_one() {
         let hash = block.proof.block().unwrap();
         assert!(world.check(Height(2), hash, &block.block).is_ok());
         let answer = world.answers.try_recv();
-        assert!(matches!(answer, Ok(Done::Checked { verdict, .. }) if verdict == expected));
+        assert!(matches!(answer, Ok(WorkerOutput::Checked { verdict, .. }) if verdict == expected));
     }
 }
 
@@ -313,7 +318,7 @@ fn a_block_an_hour_behind_the_clock_is_valid() {
         assert!(checked.is_ok());
         assert!(matches!(
             world.answers.try_recv(),
-            Ok(Done::Checked {
+            Ok(WorkerOutput::Checked {
                 verdict: ExecutionVerdict::Valid,
                 ..
             })
@@ -342,11 +347,11 @@ impl World {
 fn a_preview_on_the_tip_caches_the_finished_block_and_sends_no_verdict() {
     let mut world = world();
     world.preview(1);
-    assert!(world.worker.executed.is_empty(), "not on the tip");
+    assert!(world.worker.execution_cache.is_empty(), "not on the tip");
     world.preview(0);
     let kept: Vec<_> = world
         .worker
-        .executed
+        .execution_cache
         .values()
         .map(|kept| &kept.executed.bytes)
         .collect();
@@ -358,7 +363,7 @@ fn a_preview_on_the_tip_caches_the_finished_block_and_sends_no_verdict() {
 fn a_preview_an_hour_ahead_of_the_clock_is_not_executed() {
     let mut world = world_at(unix_now_s() + 3_600);
     world.preview(0);
-    assert!(world.worker.executed.is_empty());
+    assert!(world.worker.execution_cache.is_empty());
 }
 
 #[test]
@@ -379,7 +384,12 @@ fn a_block_that_cannot_be_stored_gets_no_prevote_without_a_quorum() {
     )
     .unwrap();
     world.build(Height(1)).unwrap();
-    let Ok(Done::Built { block, bytes, .. }) = world.answers.try_recv() else {
+    let Ok(WorkerOutput::Built {
+        block,
+        block_bytes: bytes,
+        ..
+    }) = world.answers.try_recv()
+    else {
         panic!("no block was built");
     };
     // The room for receipts, less 96 bytes for one receipt and 32 for the frame of its log.
@@ -392,7 +402,7 @@ fn a_block_that_cannot_be_stored_gets_no_prevote_without_a_quorum() {
     ] {
         let log =
             alloy_primitives::Log::new_unchecked(Address::ZERO, Vec::new(), vec![0u8; data].into());
-        let kept = world.worker.executed.values_mut().next().unwrap();
+        let kept = world.worker.execution_cache.values_mut().next().unwrap();
         kept.executed.receipts = vec![axolotl_ledger::Receipt {
             tx_type: 0u8.try_into().unwrap(),
             success: true,
@@ -411,7 +421,7 @@ fn a_block_that_cannot_be_stored_gets_no_prevote_without_a_quorum() {
             .worker
             .check((Height(1), Round(0)), block, &bytes, &limit)
             .unwrap();
-        let Ok(Done::Checked { verdict, .. }) = world.answers.try_recv() else {
+        let Ok(WorkerOutput::Checked { verdict, .. }) = world.answers.try_recv() else {
             panic!("the block was not checked");
         };
         assert_eq!(verdict, expected, "{data}");

@@ -100,8 +100,8 @@ impl Applier for Store {
                 let height = certificate.height;
                 let why = proof
                     .err()
-                    .map_or(Rejection::OtherBlock(height).into(), |why| {
-                        Rejection::Certificate { height, why }.into()
+                    .map_or(ImportRejection::OtherBlock(height).into(), |why| {
+                        ImportRejection::Certificate { height, why }.into()
                     });
                 return Err(ApplyError { tip, why });
             }
@@ -131,7 +131,7 @@ impl BlockSource for Store {
         found.map(|block| block.block)
     }
 
-    fn snapshot(&self, _request: &[u8], _: Requester) -> Option<Bytes> {
+    fn snapshot(&self, _request: &[u8], _: StateSyncRequester) -> Option<Bytes> {
         None
     }
 }
@@ -184,16 +184,16 @@ impl Node {
             while let Some(event) = events.recv().await {
                 match event {
                     NetworkEvent::StatusOf { peer, status } => {
-                        handle.peer_height(peer, status.height, status.oldest);
+                        handle.report_peer_heights(peer, status.height, status.oldest);
                     }
-                    NetworkEvent::Disconnected(peer) => handle.peer_gone(peer),
+                    NetworkEvent::Disconnected(peer) => handle.report_peer_disconnected(peer),
                     NetworkEvent::BlocksWanted {
                         first,
                         count,
                         reply,
                         ..
                     } => {
-                        handle.serve(first, count, false, reply);
+                        handle.serve_blocks(first, count, false, reply);
                     }
                     NetworkEvent::ReceiptsWanted {
                         first,
@@ -216,7 +216,7 @@ impl Node {
 
     async fn reaches(&self, height: u64) {
         let mut status = self.sync.status();
-        let wait = status.wait_for(|s| s.tip.0 >= height && s.caught_up());
+        let wait = status.wait_for(|s| s.tip.0 >= height && s.is_caught_up());
         let done = timeout(DEADLINE, wait).await.is_ok();
         assert!(
             done,
@@ -329,7 +329,7 @@ async fn a_caught_up_node_fetches_new_blocks_that_consensus_does_not_deliver() {
     connect(&[&full, &late]).await;
     late.reaches(40).await;
     full.store.apply(chain[40..42].to_vec()).unwrap();
-    full.sync.committed(Height(42));
-    late.sync.behind(Height(43));
+    full.sync.report_committed(Height(42));
+    late.sync.report_later_height(Height(43));
     late.reaches(42).await;
 }

@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn the_encoding_of_a_page_is_pinned() {
-    let cursor = Cursor {
+    let cursor = PoolPageCursor {
         sender: [0x11; 20],
         nonce: 2,
     };
@@ -15,10 +15,10 @@ fn the_encoding_of_a_page_is_pinned() {
             format!("dc05c382aabbd694{}02", "11".repeat(20)),
         ),
     ] {
-        let page = Page {
-            height: 5,
+        let page = PoolPage {
+            head_height: 5,
             transactions: vec![hex!("aabb").into()],
-            next,
+            next_cursor: next,
         };
         let encoded = alloy_rlp::encode(&page);
         assert_eq!(hex::encode(&encoded), expected);

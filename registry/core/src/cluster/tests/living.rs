@@ -17,14 +17,14 @@ use crate::{
     kernel::{
         membership::conduct::{LastSwap, SWAP_INTERVAL},
         observe::snapshot,
-        planner::{lost_votes::REPLACED_AFTER, observed::ValidatorCondition},
+        planner::{lost_votes::LOST_VOTES_TIMEOUT, observed::ValidatorCondition},
     },
     types::{
         effect::Effect,
-        node::{Leaving, Swap},
-        plan::{Recovering, SeatChange, Waiting},
-        reason::Reason,
-        stored::Write,
+        node::{DepartureKind, LostVotesSwap},
+        plan::{PlanWaitReason, RecoveryProgress, SeatChange},
+        reason::NodeStateReason,
+        stored::StoreWrite,
     },
 };
 
@@ -42,40 +42,42 @@ fn all_report(state: &mut Cluster, now: Now) {
 }
 
 fn last_swap(replaced: u8, successor: u8, until: Now) -> LastSwap {
-    let swap = Swap {
+    let swap = LostVotesSwap {
         replaced: key(replaced).public(),
         incarnation: 0,
         successor: key(successor).public(),
         at_ms: 0,
     };
-    LastSwap { swap, until }
+    LastSwap {
+        swap,
+        next_swap_allowed_at: until,
+    }
 }
 
 /// What is planned about node4 after its votes were missing for this long since they were shown to be.
-fn after(shown_for: Duration, last: Option<LastSwap>) -> (bool, Option<Waiting>) {
+fn after(shown_for: Duration, last: Option<LastSwap>) -> (bool, Option<PlanWaitReason>) {
     let mut state = not_voting();
     if let Some(last) = last {
-        state.kernel.conduct.swapped(last, &mut output());
+        state.kernel.conduct.record_swap(last, &mut output());
     }
     let now = AT + shown_for;
     all_report(&mut state, now);
     let observed = snapshot::observe(&state.kernel, now, None);
     let condition = &observed.seats[3].condition;
-    let failed =
-        matches!(condition, ValidatorCondition::Failed { why, .. } if *why == Reason::VotesMissing);
-    (failed, observed.silent)
+    let failed = matches!(condition, ValidatorCondition::Failed { why, .. } if *why == NodeStateReason::VotesMissing);
+    (failed, observed.swap_deferral)
 }
 
 #[test]
 fn a_running_validator_with_missing_votes_is_replaced_after_a_delay_and_at_a_limited_rate() {
-    let due = REPLACED_AFTER - SILENT_AFTER;
+    let due = LOST_VOTES_TIMEOUT - SILENT_AFTER;
     let node = || NodeId::numbered(4);
     let soon = AT + s(300);
-    let pause = Waiting::SwapPause {
+    let pause = PlanWaitReason::SwapPause {
         node: node(),
         minutes: 5,
     };
-    let series = Waiting::SameSymptom { node: node() };
+    let series = PlanWaitReason::SuccessorVotesLost { node: node() };
     let table = [
         ("too early", due - s(1), None, (false, None)),
         ("due", due, None, (true, None)),
@@ -115,25 +117,34 @@ fn the_alert_that_a_replacement_also_fails_to_vote_stays_until_its_votes_arrive(
     state
         .kernel
         .conduct
-        .swapped(last_swap(9, 4, AT + s(300)), &mut output());
-    let due = AT + (REPLACED_AFTER - SILENT_AFTER);
-    let alert = Some(Waiting::SameSymptom {
+        .record_swap(last_swap(9, 4, AT + s(300)), &mut output());
+    let due = AT + (LOST_VOTES_TIMEOUT - SILENT_AFTER);
+    let alert = Some(PlanWaitReason::SuccessorVotesLost {
         node: NodeId::numbered(4),
     });
     all_report(&mut state, due);
-    assert_eq!(snapshot::observe(&state.kernel, due, None).silent, alert);
+    assert_eq!(
+        snapshot::observe(&state.kernel, due, None).swap_deferral,
+        alert
+    );
     // One of the two others reports the contrary: neither is confirmed.
     let later = due + s(1);
     beat_missing(&mut state, later, 3, &[]);
     review(&mut state, later);
     assert!(!state.kernel.conduct.silences()[&key(4).public()].is_confirmed);
-    assert_eq!(snapshot::observe(&state.kernel, later, None).silent, alert);
+    assert_eq!(
+        snapshot::observe(&state.kernel, later, None).swap_deferral,
+        alert
+    );
     let last = later + s(1);
     for i in [2, 3] {
         beat_missing(&mut state, last, i, &[]);
     }
     review(&mut state, last);
-    assert_eq!(snapshot::observe(&state.kernel, last, None).silent, None);
+    assert_eq!(
+        snapshot::observe(&state.kernel, last, None).swap_deferral,
+        None
+    );
 }
 
 #[test]
@@ -143,7 +154,7 @@ fn replacing_a_non_voting_validator_is_persisted_before_the_change_is_signed() {
         now: AT,
         wall_ms: 5_000,
     };
-    let mut out = Output::new(at, 1);
+    let mut out = TurnOutput::new(at, 1);
     let replaced = |i| SeatChange::Replaced {
         node: NodeId::numbered(i),
         by: NodeId::numbered(5),
@@ -155,7 +166,7 @@ fn replacing_a_non_voting_validator_is_persisted_before_the_change_is_signed() {
     );
     misconduct::note_swap(&mut state.kernel, &replaced(4), &mut out);
     let (effects, _) = out.finish();
-    let Some(Effect::Persist(Write::Swap(swap))) = effects.first() else {
+    let Some(Effect::Persist(StoreWrite::LostVotesSwap(swap))) = effects.first() else {
         panic!("{effects:?}");
     };
     // The replaced one is used again only after another start.
@@ -168,15 +179,25 @@ fn replacing_a_non_voting_validator_is_persisted_before_the_change_is_signed() {
             .record
             .clone()
     };
-    assert!(state.kernel.conduct.is_muted(&record(&state)));
+    assert!(
+        state
+            .kernel
+            .conduct
+            .was_swapped_out_and_not_restarted(&record(&state))
+    );
     let started = NodeRecord {
         incarnation: 1,
         ..record(&state)
     };
-    assert!(!state.kernel.conduct.is_muted(&started));
+    assert!(
+        !state
+            .kernel
+            .conduct
+            .was_swapped_out_and_not_restarted(&started)
+    );
     // The next process lets the rest of the time go by.
     let restored = LastSwap::restored(swap.clone(), 5_000 + 60_000);
-    assert_eq!(restored.until, SWAP_INTERVAL - s(60));
+    assert_eq!(restored.next_swap_allowed_at, SWAP_INTERVAL - s(60));
 }
 
 fn two_votes(chain: &ChainRef, i: u8) -> Evidence {
@@ -209,13 +230,13 @@ fn only_valid_evidence_of_double_signing_marks_a_validator_as_failed() {
         now: AT,
         wall_ms: 0,
     };
-    let mut out = Output::new(at, 1);
+    let mut out = TurnOutput::new(at, 1);
     let reporter = NodeId::numbered(1);
     let mut forged = two_votes(&chain, 3);
     if let Evidence::Votes { second, .. } = &mut forged {
         second.vote.block = Some(Hash([2; 32]));
     }
-    misconduct::accuse(
+    misconduct::record_equivocations(
         &mut state.kernel,
         &reporter,
         vec![forged, two_votes(&chain, 2)],
@@ -228,13 +249,13 @@ fn only_valid_evidence_of_double_signing_marks_a_validator_as_failed() {
     let proven = two_votes(&chain, 3);
     // A key that never had a seat has none to lose.
     let of_learner = two_votes(&chain, 5);
-    misconduct::accuse(
+    misconduct::record_equivocations(
         &mut state.kernel,
         &reporter,
         vec![of_learner, proven.clone(), proven.clone()],
         &mut out,
     );
-    misconduct::accuse(&mut state.kernel, &reporter, vec![proven], &mut out);
+    misconduct::record_equivocations(&mut state.kernel, &reporter, vec![proven], &mut out);
     let (effects, _) = out.finish();
     let events = effects.iter();
     let events = events.filter(|effect| matches!(effect, Effect::Event(_)));
@@ -246,7 +267,10 @@ fn only_valid_evidence_of_double_signing_marks_a_validator_as_failed() {
         .map(|seat| {
             matches!(
                 seat.condition,
-                ValidatorCondition::Failed { votes: true, .. }
+                ValidatorCondition::Failed {
+                    is_voting: true,
+                    ..
+                }
             )
         })
         .collect();
@@ -273,9 +297,9 @@ pub(super) fn kept(state: &mut Cluster, change: impl FnOnce(&mut KeptData)) -> O
         disk: None,
     };
     change(&mut data);
-    let keep = state.kernel.rules.keep_replaced;
+    let keep = state.kernel.rules.replaced_data_ttl;
     state.retention = Retention::restored([data].into_iter(), keep, 0);
-    planning::observe(state, AT, None).kept[0].step
+    planning::observe(state, AT, None).retained_data[0].step
 }
 
 #[test]
@@ -291,7 +315,7 @@ fn a_node_that_leaves_runs_until_others_have_the_older_blocks() {
             .all_mut()
             .get_mut(&NodeId::numbered(i))
             .unwrap();
-        let (_, beat) = node.live.beat.as_mut().unwrap();
+        let (_, beat) = node.volatile.last_heartbeat.as_mut().unwrap();
         beat.oldest = Height(oldest);
         beat.catching_up = fetches.then_some(CatchUp::History {
             oldest: Height(oldest),
@@ -307,12 +331,12 @@ fn a_node_that_leaves_runs_until_others_have_the_older_blocks() {
         .get_mut(&left)
         .unwrap()
         .record
-        .leaving = Some(Leaving::Drain);
+        .leaving = Some(DepartureKind::Drain);
     let serves = |state: &Cluster| {
         let observed = planning::observe(state, AT, None).kernel;
-        let count = observed.serving.len() + observed.dismissed.len();
+        let count = observed.nodes_serving_history.len() + observed.dismissed_nodes.len();
         assert_eq!(count, 1, "{observed:?}");
-        observed.serving.contains(&left)
+        observed.nodes_serving_history.contains(&left)
     };
     assert!(!serves(&state), "all have them");
     for i in 2..=4 {
@@ -322,10 +346,10 @@ fn a_node_that_leaves_runs_until_others_have_the_older_blocks() {
     let plan = planning::plan(&mut state, AT, None);
     let node = left.clone();
     assert!(
-        plan.waiting.contains(&Waiting::History { node }),
+        plan.waiting.contains(&PlanWaitReason::History { node }),
         "{plan:?}"
     );
-    assert!(plan.next.is_some(), "it is looked again");
+    assert!(plan.replan_at.is_some(), "it is looked again");
     lacks(&mut state, 2, 1, false);
     assert!(!serves(&state), "two have them");
     for i in 1..=4 {
@@ -338,7 +362,7 @@ fn a_node_that_leaves_runs_until_others_have_the_older_blocks() {
 fn a_removed_nodes_data_is_kept_for_the_retention_period_and_while_it_is_needed() {
     let heard = |heights: &[u64]| {
         let mut state = state(4);
-        state.kernel.rules.keep_replaced = AT - s(1);
+        state.kernel.rules.replaced_data_ttl = AT - s(1);
         for (i, height) in (1..).zip(heights) {
             beat(&mut state, AT, i, *height);
         }
@@ -351,7 +375,7 @@ fn a_removed_nodes_data_is_kept_for_the_retention_period_and_while_it_is_needed(
     let mut state = heard(&[100, 100, 100]);
     assert_eq!(kept(&mut state, |_| {}), Some(KeptStep::Erase));
     let key_left = |data: &mut KeptData| data.key_destroyed = false;
-    state.kernel.rules.keep_replaced = AT + s(1);
+    state.kernel.rules.replaced_data_ttl = AT + s(1);
     assert_eq!(kept(&mut state, |_| {}), None, "too early");
     assert_eq!(kept(&mut state, key_left), Some(KeptStep::DestroyKey));
     let never_voted = |data: &mut KeptData| data.voted = false;
@@ -359,7 +383,7 @@ fn a_removed_nodes_data_is_kept_for_the_retention_period_and_while_it_is_needed(
     state
         .kernel
         .fleet
-        .checked(Some(Notice::new("no_space", "")), AT);
+        .note_preflight(Some(Notice::new("no_space", "")), AT);
     assert_eq!(kept(&mut state, |_| {}), Some(KeptStep::Erase));
 
     let archive = |data: &mut KeptData| data.archive = true;
@@ -378,7 +402,7 @@ fn a_removed_nodes_data_is_kept_for_the_retention_period_and_while_it_is_needed(
 
     // Nodes that took over a state lack the older blocks until they have fetched them.
     for node in state.kernel.nodes.all_mut().values_mut() {
-        if let Some((_, beat)) = &mut node.live.beat {
+        if let Some((_, beat)) = &mut node.volatile.last_heartbeat {
             beat.oldest = Height(40);
         }
     }
@@ -404,20 +428,23 @@ fn a_removed_nodes_data_is_kept_for_the_retention_period_and_while_it_is_needed(
 
     // Neither key nor data is touched while it may be a survivor's, or evidence.
     let mut state = heard(&[100, 100, 100]);
-    state.kernel.recovering = Some(Recovering {
+    state.kernel.recovery_in_progress = Some(RecoveryProgress {
         phase: RecoveryPhase::Sealing,
         summary: Notice::default(),
-        locked: Vec::new(),
+        locked_record_members: Vec::new(),
     });
     assert_eq!(kept(&mut state, key_left), None);
     assert_eq!(needs(&state).as_deref(), Some("open_recovery"));
-    state.kernel.recovering = None;
+    state.kernel.recovery_in_progress = None;
     let mut halved = heard(&[100, 100]);
     assert_eq!(kept(&mut halved, key_left), None);
     assert_eq!(needs(&halved).as_deref(), Some("open_recovery"));
     assert_eq!(kept(&mut state, |data| data.conflict = true), None);
     assert_eq!(needs(&state).as_deref(), Some("open_conflict"));
-    state.kernel.membership.set_entered(Epoch(0), Height(100));
+    state
+        .kernel
+        .membership
+        .set_epoch_first_seen(Epoch(0), Height(100));
     assert_eq!(kept(&mut state, key_left), None);
     assert_eq!(needs(&state).as_deref(), Some("first_block"));
 }
@@ -427,7 +454,7 @@ fn a_node_with_the_same_label_as_a_running_validator_is_not_a_candidate() {
     let mut state = state(4);
     let fifth = NodeId::numbered(5);
     let node = state.kernel.nodes.all_mut().get_mut(&fifth).unwrap();
-    node.record.standing = Standing::Approved;
+    node.record.approval = SeatApproval::Approved;
     let document = state.kernel.membership.chain().unwrap().document.clone();
     for i in 1..=5 {
         beat(&mut state, AT, i, 100);
@@ -439,7 +466,7 @@ fn a_node_with_the_same_label_as_a_running_validator_is_not_a_candidate() {
         state
             .kernel
             .membership
-            .form(document.clone(), signed, &mut output());
+            .store_genesis(document.clone(), signed, &mut output());
         let observed = snapshot::observe(&state.kernel, AT, None);
         assert_eq!(observed.candidates.len(), candidates, "node{name}");
     }
@@ -453,10 +480,10 @@ fn a_removed_node_that_comes_back_gets_no_seat() {
     }
     let fifth = NodeId::numbered(5);
     let node = state.kernel.nodes.all_mut().get_mut(&fifth).unwrap();
-    node.record.standing = Standing::Approved;
+    node.record.approval = SeatApproval::Approved;
     let counted = |state: &Cluster| {
         let observed = snapshot::observe(&state.kernel, AT, None);
-        (observed.candidates.len(), observed.living)
+        (observed.candidates.len(), observed.living_node_count)
     };
     assert_eq!(counted(&state), (1, 5));
     kept(&mut state, |data| data.node = fifth);
@@ -492,7 +519,7 @@ fn a_removed_node_that_never_sent_a_heartbeat_is_assumed_to_hold_every_block() {
 #[test]
 fn an_ordinary_standby_replaces_an_archive_node_only_if_no_archive_node_can_be_added() {
     let mut state = state(4);
-    state.kernel.fleet.enable();
+    state.kernel.fleet.enable_runtime();
     state
         .kernel
         .nodes
@@ -512,7 +539,7 @@ fn an_ordinary_standby_replaces_an_archive_node_only_if_no_archive_node_can_be_a
     state
         .kernel
         .fleet
-        .checked(Some(Notice::new("quota", "exceeded")), AT);
+        .note_preflight(Some(Notice::new("quota", "exceeded")), AT);
     assert_eq!(
         snapshot::observe(&state.kernel, AT, None).candidates.len(),
         1

@@ -26,7 +26,7 @@ fn heard(head: u64) -> Cluster {
 
 fn change_beats(state: &mut Cluster, change: impl Fn(&mut Heartbeat)) {
     for node in state.kernel.nodes.all_mut().values_mut() {
-        if let Some((_, beat)) = &mut node.live.beat {
+        if let Some((_, beat)) = &mut node.volatile.last_heartbeat {
             change(beat);
         }
     }
@@ -56,10 +56,10 @@ fn no_halt_is_reported_while_the_validators_load_the_genesis() {
             let now = AT + Duration::from_secs(seconds);
             halts::review(
                 &mut state.kernel,
-                &mut Output::new(Moment { now, wall_ms: 0 }, 1),
+                &mut TurnOutput::new(Moment { now, wall_ms: 0 }, 1),
             );
         }
-        state.kernel.progress.halt().map(|halt| halt.height)
+        state.kernel.chain_progress.halt().map(|halt| halt.height)
     };
     assert_eq!(halted_at(unheard()), None);
     assert_eq!(halted_at(heard(ORIGIN)), Some(Height(ORIGIN)));
@@ -78,7 +78,7 @@ fn pruning_needs_full_copies_that_reach_back_to_the_origin() {
                 damaged: false,
             });
         });
-        full_copies::permit(&state.kernel, &state.kernel.verdicts(AT), AT)
+        full_copies::permit(&state.kernel, &state.kernel.liveness_verdicts(AT), AT)
     };
     assert!(
         matches!(permit(ORIGIN + 1), Some(Directive::Prune { below, .. }) if below == Height(head))
@@ -95,7 +95,7 @@ fn data_of_a_node_that_never_reported_is_kept_until_others_hold_every_block() {
     ];
     for (head, oldest, expected) in table {
         let mut state = heard(head);
-        state.kernel.rules.keep_replaced = AT / 2;
+        state.kernel.rules.replaced_data_ttl = AT / 2;
         change_beats(&mut state, |beat| beat.oldest = Height(oldest));
         let step = kept(&mut state, |data| {
             (data.oldest, data.head) = (Height(0), Height(head));

@@ -20,9 +20,9 @@ use crate::{
     cluster::Cluster,
     kernel::frontier_sources::archives::MAX_ARCHIVES,
     types::{
-        effect::Output,
-        policy::{Declaration, Policy},
-        stored::Write,
+        effect::TurnOutput,
+        policy::{AlertPolicy, ConditionDeclaration},
+        stored::StoreWrite,
         text::rfc3339,
     },
 };
@@ -72,23 +72,23 @@ const fn kind(state_only: bool) -> &'static str {
 
 impl BackupWarning {
     /// Declares each warning as a condition.
-    pub fn declarations() -> Vec<Declaration> {
-        let risk = |alert| Policy::warning(alert).fails_strict();
+    pub fn declarations() -> Vec<ConditionDeclaration> {
+        let risk = |alert| AlertPolicy::warning(alert).fails_strict();
         vec![
-            risk("AxolotlBackupOverdue").of(&Self::BackupOverdue {
+            risk("AxolotlBackupOverdue").declare(&Self::BackupOverdue {
                 newest: Some("2026-01-01T03:00:00Z".to_owned()),
                 state_only: false,
             }),
-            risk("AxolotlBackupFailed").of(&Self::BackupFailed {
+            risk("AxolotlBackupFailed").declare(&Self::BackupFailed {
                 state_only: false,
                 cause: "no node provided the chain".to_owned(),
             }),
-            risk("AxolotlBackupLagging").of(&Self::BackupLagging {
+            risk("AxolotlBackupLagging").declare(&Self::BackupLagging {
                 height: Some(Height(128)),
                 lag_seconds: 45,
                 cause: Some("the disk is full".to_owned()),
             }),
-            Policy::critical("AxolotlBackupLagging").of(&Self::TimelineDisowned {
+            AlertPolicy::critical("AxolotlBackupLagging").declare(&Self::TimelineDisowned {
                 timeline: Epoch(512),
             }),
         ]
@@ -159,7 +159,7 @@ impl Backups {
     }
 
     /// Records a verified backup. Its age counts from its start, since it holds the chain as of then.
-    pub(crate) fn succeeded(&mut self, report: BackupSuccess, out: &mut Output) {
+    pub(crate) fn succeeded(&mut self, report: BackupSuccess, out: &mut TurnOutput) {
         let summary = report.backup;
         let slot = if summary.state_only {
             self.failures.remove(&true);
@@ -177,7 +177,7 @@ impl Backups {
                 started_ms,
                 summary,
             });
-            out.persist(Write::Backup(self.newest.clone()));
+            out.persist(StoreWrite::Backup(self.newest.clone()));
         }
     }
 
@@ -187,7 +187,7 @@ impl Backups {
     }
 
     /// Records an archive that works. That of `BACKUP_URL` replaces the one of an earlier value.
-    pub(crate) fn remember(&mut self, archive: KnownArchive, out: &mut Output) {
+    pub(crate) fn remember(&mut self, archive: KnownArchive, out: &mut TurnOutput) {
         let known = &mut self.newest.archives;
         if known.contains(&archive) {
             return;
@@ -195,13 +195,13 @@ impl Backups {
         known.retain(|other| !(other.supervised && archive.supervised));
         known.push(archive);
         known.drain(..known.len().saturating_sub(MAX_ARCHIVES));
-        out.persist(Write::Backup(self.newest.clone()));
+        out.persist(StoreWrite::Backup(self.newest.clone()));
     }
 
     /// Lets archivers start new archives. Those that work report theirs again within seconds.
-    pub(crate) fn forget_archives(&mut self, out: &mut Output) {
+    pub(crate) fn forget_archives(&mut self, out: &mut TurnOutput) {
         self.newest.archives.clear();
-        out.persist(Write::Backup(self.newest.clone()));
+        out.persist(StoreWrite::Backup(self.newest.clone()));
     }
 
     /// Records a failed attempt.
@@ -248,13 +248,17 @@ impl Backups {
 /// Returns the continuous backup as `/status` shows it.
 pub(crate) fn archive_status(cluster: &Cluster, now: Now) -> Option<ArchiveStatus> {
     Some(ArchiveStatus {
-        growing_timeline: cluster.kernel.archives.growing(),
+        growing_timeline: cluster.kernel.archives.growing_timeline(),
         ..cluster.archive_lag.shown(now)?
     })
 }
 
 /// Handles a report of an archiver: where its archive ends, which the kernel takes as evidence, or what it has added.
-pub(crate) fn note_progress(cluster: &mut Cluster, progress: ArchiveProgress, out: &mut Output) {
+pub(crate) fn note_progress(
+    cluster: &mut Cluster,
+    progress: ArchiveProgress,
+    out: &mut TurnOutput,
+) {
     match (
         cluster.kernel.membership.chain(),
         progress.archive_end.clone(),
@@ -263,7 +267,7 @@ pub(crate) fn note_progress(cluster: &mut Cluster, progress: ArchiveProgress, ou
             cluster
                 .kernel
                 .certificates
-                .raise(chain, end.certificate.clone(), out);
+                .raise_highest(chain, end.certificate.clone(), out);
             cluster
                 .kernel
                 .archives

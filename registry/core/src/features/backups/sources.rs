@@ -8,7 +8,7 @@ use axolotl_common::{
 use crate::{
     Now,
     kernel::state::KernelState,
-    types::{node::NodeRecord, rights::Standing},
+    types::{node::NodeRecord, rights::SeatApproval},
 };
 
 /// Returns the node with this label, if the registry may call its address: that of a stranger may lead anywhere.
@@ -33,7 +33,7 @@ fn is_foreign(state: &KernelState, label: &NodeId) -> bool {
     let node = state.nodes.all().get(label);
     state.membership.ownership().is_some()
         && node.is_some_and(|node| {
-            node.record.standing != Standing::Approved && node.record.instance.is_none()
+            node.record.approval != SeatApproval::Approved && node.record.instance.is_none()
         })
 }
 
@@ -42,7 +42,13 @@ fn is_foreign(state: &KernelState, label: &NodeId) -> bool {
 pub(crate) fn sources(state: &KernelState, now: Now) -> Vec<BackupSource> {
     let source = |label: NodeId| {
         let key = &callable(state, &label)?.public_key;
-        let (_, beat) = state.nodes.all().get(&label)?.live.beat.as_ref()?;
+        let (_, beat) = state
+            .nodes
+            .all()
+            .get(&label)?
+            .volatile
+            .last_heartbeat
+            .as_ref()?;
         state
             .certificates
             .contradiction(key)
@@ -55,7 +61,7 @@ pub(crate) fn sources(state: &KernelState, now: Now) -> Vec<BackupSource> {
     };
     // A chain that has lost its quorum needs a backup most.
     let states = [NodeState::Healthy, NodeState::Sealed, NodeState::Draining];
-    let verdicts = state.verdicts(now).into_iter();
+    let verdicts = state.liveness_verdicts(now).into_iter();
     let mut sources: Vec<BackupSource> = verdicts
         .filter(|(_, verdict)| states.contains(&verdict.state))
         .filter_map(|(label, _)| source(label))
@@ -64,7 +70,7 @@ pub(crate) fn sources(state: &KernelState, now: Now) -> Vec<BackupSource> {
     // heartbeat arrived: by now a busy chain is ahead of every heartbeat.
     let is_caught_up = |source: &BackupSource| {
         let node = state.nodes.all().get(&source.node);
-        node.is_some_and(|node| node.live.caught_up_since.is_some())
+        node.is_some_and(|node| node.volatile.caught_up_since.is_some())
     };
     if sources.iter().any(is_caught_up) {
         sources.retain(is_caught_up);

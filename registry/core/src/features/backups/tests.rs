@@ -6,7 +6,7 @@ use axolotl_common::{
 };
 
 use super::*;
-use crate::{Effect, Moment, Now, stored::Stored};
+use crate::{Effect, Moment, Now, stored::StoreContents};
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -33,15 +33,15 @@ fn succeed_as(
         source: NodeId::numbered(1),
         bytes: 1,
     };
-    let (took_ms, mut out) = (took * HOUR_MS, Output::new(at, 1));
+    let (took_ms, mut out) = (took * HOUR_MS, TurnOutput::new(at, 1));
     backups.succeeded(BackupSuccess { backup, took_ms }, &mut out);
-    let mut stored = Stored::default();
+    let mut stored = StoreContents::default();
     for effect in out.finish().0 {
         if let Effect::Persist(write) = effect {
             stored.write(&write).unwrap();
         }
     }
-    Backups::restored(stored.backup)
+    Backups::restored(stored.newest_backups)
 }
 
 fn codes(backups: &Backups, rules: BackupRules, hour: u64) -> Vec<&'static str> {

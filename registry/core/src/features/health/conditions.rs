@@ -19,9 +19,9 @@ use crate::{
         history::{disks::DiskWarning, warnings::HistoryWarning},
     },
     types::{
-        plan::Waiting,
+        plan::PlanWaitReason,
         platform::Platform,
-        policy::{Declaration, Policy},
+        policy::{AlertPolicy, ConditionDeclaration},
         reason::Fence,
     },
 };
@@ -32,14 +32,15 @@ pub use self::{
 };
 
 /// The policy for errors of runtimes and of `AUTHORITY_COMMAND`, whose codes the core does not know.
-pub const UNDECLARED: Policy = Policy::critical("AxolotlRuntimeUnreachable").after(60);
+pub const UNDECLARED: AlertPolicy =
+    AlertPolicy::critical("AxolotlRuntimeUnreachable").with_delay_s(60);
 
 /// Returns every condition, with the advice for a platform.
-pub fn catalogue(platform: Platform) -> Vec<Declaration> {
+pub fn catalogue(platform: Platform) -> Vec<ConditionDeclaration> {
     [
         ChainFault::declarations(),
         Fence::declarations(platform),
-        Waiting::declarations(),
+        PlanWaitReason::declarations(),
         Warning::declarations(platform),
         DiskWarning::declarations(),
         HistoryWarning::declarations(),
@@ -49,8 +50,8 @@ pub fn catalogue(platform: Platform) -> Vec<Declaration> {
 }
 
 /// Returns what follows from a code, if it is declared.
-pub fn policy(code: &str) -> Option<Policy> {
-    static POLICIES: LazyLock<BTreeMap<String, Policy>> = LazyLock::new(|| {
+pub fn policy(code: &str) -> Option<AlertPolicy> {
+    static POLICIES: LazyLock<BTreeMap<String, AlertPolicy>> = LazyLock::new(|| {
         let all = catalogue(Platform::default()).into_iter();
         all.map(|one| (one.sample.code, one.policy)).collect()
     });
@@ -58,12 +59,12 @@ pub fn policy(code: &str) -> Option<Policy> {
 }
 
 /// Returns what follows from an event, which has no duration.
-pub fn event_policy(code: &str) -> Policy {
+pub fn event_policy(code: &str) -> AlertPolicy {
     match code {
-        "exited" => Policy::warning("AxolotlCrashLoop"),
+        "exited" => AlertPolicy::warning("AxolotlCrashLoop"),
         // The halt has its own alert, so only the result of a recovery is news.
-        "record_signed" => Policy::warning("AxolotlQuorumLost"),
-        _ => Policy::INFO,
+        "record_signed" => AlertPolicy::warning("AxolotlQuorumLost"),
+        _ => AlertPolicy::INFO,
     }
 }
 
@@ -74,10 +75,10 @@ pub fn raise(notice: impl Into<Notice>) -> HealthCondition {
         message,
         data,
     } = notice.into();
-    let Policy {
+    let AlertPolicy {
         severity,
         delay_s,
-        fails,
+        failing_check: fails,
         alert,
     } = policy(&code).unwrap_or(UNDECLARED);
     HealthCondition {

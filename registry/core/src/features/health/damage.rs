@@ -5,7 +5,7 @@ use axolotl_common::{NodeId, registry_api::Heartbeat};
 use super::warnings::Warning;
 use crate::{
     kernel::{
-        frontier_sources::certificates::Contradiction, nodes::Node, recovery::Recovery,
+        frontier_sources::certificates::HeadContradiction, nodes::Node, recovery::Recovery,
         state::KernelState,
     },
     types::{effect::Moment, text::rfc3339},
@@ -23,15 +23,15 @@ pub(crate) fn warnings(state: &KernelState, recovery: &Recovery, at: Moment) -> 
         .values()
         .filter(|node| state.is_trusted(&node.record));
     let is_recent = |node: &&Node| {
-        node.live
-            .heard
+        node.volatile
+            .last_seen_at
             .is_some_and(|heard| at.now < heard + state.rules.timings.unhealthy_after)
     };
     let forked = nodes.clone().filter(is_recent).filter(|node| {
-        state.certificates.contradiction(&node.record.public_key) == Some(Contradiction::Fork)
+        state.certificates.contradiction(&node.record.public_key) == Some(HeadContradiction::Fork)
     });
     let forked: Vec<NodeId> = forked.map(|node| node.record.label.clone()).collect();
-    let beats = nodes.filter_map(|node| node.live.beat.as_ref());
+    let beats = nodes.filter_map(|node| node.volatile.last_heartbeat.as_ref());
     let beats: Vec<&Heartbeat> = beats
         .filter(|(heard, _)| at.now < *heard + state.rules.timings.unhealthy_after)
         .map(|(_, beat)| beat)
@@ -54,8 +54,8 @@ pub(crate) fn warnings(state: &KernelState, recovery: &Recovery, at: Moment) -> 
     let expiring = beats
         .iter()
         .filter_map(|beat| Some((beat.tls_expiry?, &beat.node_id)));
-    let returned = state.refused_validators.returned(at.now);
-    let ledger = &recovery.memory().ledger;
+    let returned = state.refused_validators.running_former_validators(at.now);
+    let ledger = &recovery.durable().ballot_state;
     let warnings = [
         (!forked.is_empty()).then_some(Warning::ConflictingBlocks { nodes: forked }),
         (!returned.is_empty()).then_some(Warning::FormerValidatorBack { nodes: returned }),

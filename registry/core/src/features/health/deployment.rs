@@ -14,7 +14,7 @@ use crate::{
         recovery::Recovery,
         state::KernelState,
     },
-    types::replicas::{ControlPlane, MemberHealth},
+    types::replicas::{ControlPlane, EtcdMemberHealth},
 };
 
 /// Returns the deployment; `None` before the genesis. `faults` are the inhibitors that the shell applies by itself.
@@ -27,7 +27,7 @@ pub(crate) fn deployment<'a>(
 ) -> Option<Deployment<'a>> {
     let mut observed = snapshot::observe(state, now, fences::fence(state, recovery, now));
     observed.inhibitors.splice(..0, faults);
-    let copies = full_copies::complete(state, &state.verdicts(now));
+    let copies = full_copies::complete(state, &state.liveness_verdicts(now));
     let copies = copies.iter().map(|(node, _)| {
         (
             node.record.label.clone(),
@@ -35,7 +35,7 @@ pub(crate) fn deployment<'a>(
         )
     });
     Some(Deployment {
-        seen: snapshot::seen_with(state, &observed, now, None)?,
+        seen: snapshot::recovery_view_from(state, &observed, now, None)?,
         permits: Permits::of(&snapshot::desired(state), &observed, now),
         observed,
         recovery,
@@ -58,18 +58,18 @@ fn registry(state: &KernelState, control: &ControlPlane) -> Replicated {
 }
 
 fn store(state: &KernelState, control: &ControlPlane) -> Replicated {
-    if control.store.is_empty() {
+    if control.etcd_members.is_empty() {
         let needed = usize::from(!control.replicas.is_empty());
         return Replicated {
             zones: vec![None],
             needed,
         };
     }
-    let voters = control.store.iter().filter(|member| member.votes);
+    let voters = control.etcd_members.iter().filter(|member| member.is_voter);
     let zones = voters.clone().filter_map(|member| match member.health {
-        MemberHealth::Up => Some(zone_at(state, &member.url)),
-        MemberHealth::Unknown => Some(None),
-        MemberHealth::Down { .. } => None,
+        EtcdMemberHealth::Up => Some(zone_at(state, &member.url)),
+        EtcdMemberHealth::Unknown => Some(None),
+        EtcdMemberHealth::Down { .. } => None,
     });
     Replicated {
         zones: zones.collect(),

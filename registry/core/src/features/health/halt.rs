@@ -11,15 +11,15 @@ use super::readiness::Deployment;
 use crate::{
     Now,
     kernel::{
-        fleet::lifecycle::Starter,
+        fleet::lifecycle::StartResponsibility,
         planner::{
             observed::{Seat, ValidatorCondition},
             permits::Inhibitor,
         },
-        recovery::Advice,
+        recovery::RecoveryAdvice,
         state::KernelState,
     },
-    types::{reason::Reason, remedy::Remedy},
+    types::{reason::NodeStateReason, remedy::HaltRemedy},
 };
 
 /// Why a validator does not vote, as far as its remedy differs.
@@ -39,13 +39,13 @@ pub(crate) fn shown(
     deployment: &Deployment<'_>,
     now: Now,
 ) -> Option<Box<Halt>> {
-    let mut halt = state.progress.halt()?;
+    let mut halt = state.chain_progress.halt()?;
     halt.advice = Some(advice(state, deployment, now));
     Some(Box::new(halt))
 }
 
 fn advice(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> Notice {
-    let recovery = deployment.recovery.shown();
+    let recovery = deployment.recovery.status();
     let of_recovery = recovery.and_then(|shown| {
         let advice = shown.advice.as_ref()?;
         Some(Notice::new(
@@ -56,10 +56,10 @@ fn advice(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> Notice 
     // These two say only that validators are missing, and not why.
     let is_specific = |advice: &Notice| {
         [
-            Advice::BringBack {
+            RecoveryAdvice::BringBack {
                 platform: state.rules.platform,
             },
-            Advice::AddNodes,
+            RecoveryAdvice::AddNodes,
         ]
         .iter()
         .all(|general| general.code() != advice.code)
@@ -73,14 +73,16 @@ fn advice(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> Notice 
     match (remedy(state, deployment, now), of_recovery, inhibitor) {
         (.., Some(inhibitor @ Inhibitor::ShutDown)) => inhibitor.into(),
         (_, Some(advice), _) if is_specific(&advice) => advice,
-        (Remedy::CheckNetwork, Some(advice), _) => advice,
-        (Remedy::CheckNetwork, _, Some(inhibitor @ Inhibitor::SignerDown { .. }))
-            if deployment.observed.recovering.is_some() =>
+        (HaltRemedy::CheckNetwork, Some(advice), _) => advice,
+        (HaltRemedy::CheckNetwork, _, Some(inhibitor @ Inhibitor::SignerDown { .. }))
+            if deployment.observed.recovery.is_some() =>
         {
             inhibitor.into()
         }
         (
-            Remedy::StartNodes { .. } | Remedy::ChangeRelease { .. } | Remedy::AwaitNodes { .. },
+            HaltRemedy::StartNodes { .. }
+            | HaltRemedy::ChangeRelease { .. }
+            | HaltRemedy::AwaitNodes { .. },
             _,
             Some(inhibitor @ Inhibitor::RuntimeDown { .. }),
         ) => inhibitor.into(),
@@ -88,8 +90,8 @@ fn advice(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> Notice 
     }
 }
 
-fn remedy(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> Remedy {
-    let (observed, verdicts) = (&deployment.observed, state.verdicts(now));
+fn remedy(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> HaltRemedy {
+    let (observed, verdicts) = (&deployment.observed, state.liveness_verdicts(now));
     let label = |seat: &Seat| {
         state
             .nodes
@@ -129,41 +131,41 @@ fn remedy(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> Remedy 
             })
     };
     // A registry that hears no running validator takes itself for cut off, and starts nothing.
-    let may_start = !observed.is_isolated(now) || with(Ailment::Silent).is_none();
+    let may_start = !observed.is_registry_isolated(now) || with(Ailment::Silent).is_none();
     if let Some(seats) = with(Ailment::FullDisk) {
         let places = seats.into_iter().map(|seat| {
             seat.zone
                 .as_ref()
                 .map_or_else(|| label(seat).to_string(), Zone::to_string)
         });
-        Remedy::FreeSpace {
-            places: BTreeSet::from_iter(places).into_iter().collect(),
+        HaltRemedy::FreeSpace {
+            locations: BTreeSet::from_iter(places).into_iter().collect(),
         }
     } else if let Some(nodes) = nodes(Ailment::Hung) {
-        Remedy::CheckDisks { nodes }
+        HaltRemedy::CheckDisks { nodes }
     } else if let Some(nodes) = nodes(Ailment::Crashing).filter(|_| may_start) {
-        Remedy::ChangeRelease { nodes }
+        HaltRemedy::ChangeRelease { nodes }
     } else if let Some(nodes) = nodes(Ailment::Stopped).filter(|_| may_start) {
-        Remedy::StartNodes { nodes }
+        HaltRemedy::StartNodes { nodes }
     } else if let Some(seats) = with(Ailment::Silent) {
         let running = observed.seats.len() - seats.len();
         let silent = seats
             .into_iter()
             .map(|seat| (label(seat), seat.zone.clone().filter(is_off)));
         // Without blocks, a quorum that only says that it votes is none.
-        Remedy::for_silent(
+        HaltRemedy::for_silent(
             silent.collect(),
-            observed.quorum_now().saturating_sub(running).max(1),
+            observed.current_quorum().saturating_sub(running).max(1),
         )
     } else if let Some(nodes) = nodes(Ailment::Starting) {
-        Remedy::AwaitNodes { nodes }
+        HaltRemedy::AwaitNodes { nodes }
     } else {
-        Remedy::CheckNetwork
+        HaltRemedy::CheckNetwork
     }
 }
 
 /// `reason` is that of the node's verdict, which no upgrade or maintenance excuses.
-fn ailment(state: &KernelState, seat: &Seat, reason: Option<&Reason>) -> Option<Ailment> {
+fn ailment(state: &KernelState, seat: &Seat, reason: Option<&NodeStateReason>) -> Option<Ailment> {
     let node = state.nodes.by_key(&seat.member.public_key);
     // Between its crashes, such a validator sends heartbeats and counts as healthy.
     if node.is_some_and(|node| state.has_full_disk(node)) {
@@ -173,35 +175,37 @@ fn ailment(state: &KernelState, seat: &Seat, reason: Option<&Reason>) -> Option<
         &seat.condition
     else {
         return reason
-            .filter(|_| !seat.condition.votes())
+            .filter(|_| !seat.condition.is_voting())
             .map(|_| Ailment::Silent);
     };
 
     let managed = node.and_then(|node| state.fleet.managed_of(&node.record));
     Some(match (why, reason.unwrap_or(why)) {
         (
-            Reason::Vacant
-            | Reason::RevokedByOwner
-            | Reason::KeyReplaced { .. }
-            | Reason::Unfit { .. },
+            NodeStateReason::Vacant
+            | NodeStateReason::RevokedByOwner
+            | NodeStateReason::KeyReplaced { .. }
+            | NodeStateReason::Unfit { .. },
             _,
         ) => return None,
-        (_, Reason::Exited { how, .. }) if how.is_disk_full() => Ailment::FullDisk,
-        (_, Reason::Hung) => Ailment::Hung,
-        _ if seat.running == Some(false)
-            && managed.is_some_and(|managed| managed.starter() == Starter::Operator) =>
+        (_, NodeStateReason::Exited { how, .. }) if how.is_disk_full() => Ailment::FullDisk,
+        (_, NodeStateReason::Hung) => Ailment::Hung,
+        _ if seat.is_instance_running == Some(false)
+            && managed.is_some_and(|managed| {
+                managed.start_responsibility() == StartResponsibility::Operator
+            }) =>
         {
             Ailment::Stopped
         }
         (
             _,
-            Reason::Silent { .. }
-            | Reason::Unregistered
-            | Reason::NoContainer
-            | Reason::Stopped { .. },
+            NodeStateReason::Silent { .. }
+            | NodeStateReason::Unregistered
+            | NodeStateReason::NoContainer
+            | NodeStateReason::Stopped { .. },
         ) => Ailment::Silent,
-        (Reason::CrashLoop, _) | (_, Reason::Exited { .. }) => Ailment::Crashing,
-        (Reason::Syncing, _) => Ailment::Starting,
+        (NodeStateReason::CrashLoop, _) | (_, NodeStateReason::Exited { .. }) => Ailment::Crashing,
+        (NodeStateReason::Syncing, _) => Ailment::Starting,
         _ => reason.map(|_| Ailment::Starting)?,
     })
 }

@@ -14,11 +14,11 @@ use strum::{IntoStaticStr, VariantNames};
 
 use crate::kernel::{
     planner::{
-        is_victim,
-        observed::{Candidate, CandidateStage, Observed, Seat},
+        is_outgoing,
+        observed::{Candidate, CandidateStage, ObservedCluster, Seat},
         permits::{Inhibitor, Operation, Permits},
     },
-    recovery::{ClusterView, NodeView, Recovery, Summary},
+    recovery::{ClusterView, NodeView, Recovery, RecoverySummary},
 };
 
 /// What vanishes.
@@ -81,7 +81,7 @@ pub enum Risk {
     /// The recovery would wait. Its summary provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
-    Recovery(Summary),
+    Recovery(RecoverySummary),
 }
 
 impl fmt::Display for Risk {
@@ -144,7 +144,7 @@ impl Replicated {
 
 /// Everything that healing depends on, at one moment.
 pub struct Deployment<'a> {
-    pub(crate) observed: Observed,
+    pub(crate) observed: ObservedCluster,
     pub(crate) permits: Permits,
     pub(crate) seen: ClusterView<'a>,
     pub(crate) recovery: &'a Recovery,
@@ -162,13 +162,13 @@ impl Deployment<'_> {
             .seats
             .iter()
             .filter(|seat| !outage.hits_seat(seat));
-        let voting = left.filter(|seat| seat.condition.votes()).count();
+        let voting = left.filter(|seat| seat.condition.is_voting()).count();
         let (loss, mut risks) = if self.seen.awaits_heartbeats {
             (
                 ZoneLoss::Stop,
-                vec![Risk::Recovery(Summary::AwaitingHeartbeats)],
+                vec![Risk::Recovery(RecoverySummary::AwaitingHeartbeats)],
             )
-        } else if voting >= self.observed.quorum_now() {
+        } else if voting >= self.observed.current_quorum() {
             let obstacle = self.obstacle(Operation::ChangeValidators, outage);
             (
                 ZoneLoss::Replacement,
@@ -251,7 +251,7 @@ impl Deployment<'_> {
     /// Returns how many nodes the runtime would add. Lost ones still count towards `MAX_NODES`, as they do while they are silent.
     pub(crate) fn additions(&self, outage: Outage<'_>) -> usize {
         if self.starts_nodes(outage) {
-            self.observed.room(true)
+            self.observed.room_for_nodes(true)
         } else {
             0
         }
@@ -268,7 +268,7 @@ impl Deployment<'_> {
         for seat in observed
             .seats
             .iter()
-            .filter(|seat| outage.hits_seat(seat) || is_victim(seat))
+            .filter(|seat| outage.hits_seat(seat) || is_outgoing(seat))
         {
             match spares
                 .iter()
@@ -300,7 +300,7 @@ impl Deployment<'_> {
         let added = (0..added as u64).map(future_node);
         seen.nodes
             .extend(added.map(|facts| (facts.member.public_key, facts)));
-        self.recovery.rehearse(&seen).map(Risk::Recovery)
+        self.recovery.predict_blocker(&seen).map(Risk::Recovery)
     }
 }
 
@@ -314,12 +314,12 @@ fn future_node(index: u64) -> NodeView {
             public_key: PublicKey(key),
             volume_id: VolumeId([0; 16]),
         },
-        stream: 1,
-        heard: true,
-        live: true,
-        candidate: true,
-        revoked: false,
-        level: true,
+        control_stream_id: 1,
+        has_recent_heartbeat: true,
+        is_expected_to_vote: true,
+        is_candidate: true,
+        is_revoked: false,
+        is_caught_up: true,
         height: Height(0),
     }
 }

@@ -21,12 +21,12 @@ use crate::{
     kernel::{
         observe::proposals,
         planner::{
-            is_victim,
+            is_outgoing,
             permits::{Inhibitor, Operation},
         },
         state::KernelState,
     },
-    types::plan::{Plan, Waiting},
+    types::plan::{Plan, PlanWaitReason},
 };
 
 /// Returns the table of permitted actions, and what the loss of validators would cause.
@@ -42,7 +42,7 @@ pub(crate) fn readiness(
     });
     Readiness {
         halted: halt::shown(state, deployment, now),
-        lagging: proposals::lagging(state, now),
+        lagging: proposals::lagging_nodes(state, now),
         blocked: blocked(deployment, plan),
         refused: refused.collect(),
         losses: losses(deployment),
@@ -54,18 +54,20 @@ fn blocked(deployment: &Deployment<'_>, plan: &Plan) -> Vec<Notice> {
     let inhibitors = deployment.permits.inhibitors().iter();
     // Without a runtime, spares still take seats.
     let inhibitors = inhibitors
-        .filter(|inhibitor| !inhibitor.is_passing() && **inhibitor != Inhibitor::NoRuntime);
-    let is_due = deployment.observed.seats.iter().any(is_victim);
+        .filter(|inhibitor| !inhibitor.is_transient() && **inhibitor != Inhibitor::NoRuntime);
+    let is_due = deployment.observed.seats.iter().any(is_outgoing);
     let stuck = plan.waiting.iter().filter(|waiting| match waiting {
-        Waiting::Others { .. } | Waiting::Room { .. } | Waiting::Contact { .. } => is_due,
-        Waiting::AllStopped => true,
+        PlanWaitReason::UnmanagedNodesNeeded { .. }
+        | PlanWaitReason::NodeLimit { .. }
+        | PlanWaitReason::Contact { .. } => is_due,
+        PlanWaitReason::AllStopped => true,
         other => other.is_alert(),
     });
     let mut blocked: Vec<Notice> = inhibitors
         .map(Notice::from)
         .chain(stuck.map(Notice::from))
         .collect();
-    if let Some(shown) = deployment.recovery.shown()
+    if let Some(shown) = deployment.recovery.status()
         && shown.phase == RecoveryPhase::Waiting
         && !blocked.contains(&shown.summary)
     {
@@ -76,7 +78,10 @@ fn blocked(deployment: &Deployment<'_>, plan: &Plan) -> Vec<Notice> {
 
 fn losses(deployment: &Deployment<'_>) -> Vec<NodeLoss> {
     let observed = &deployment.observed;
-    let Some(margin) = observed.voting().checked_sub(observed.quorum_now()) else {
+    let Some(margin) = observed
+        .voting_count()
+        .checked_sub(observed.current_quorum())
+    else {
         return Vec::new();
     };
     let loss_of = |nodes: Vec<NodeId>| {
@@ -87,7 +92,10 @@ fn losses(deployment: &Deployment<'_>) -> Vec<NodeLoss> {
             reasons: forecast.reasons(),
         }
     };
-    let voters = observed.seats.iter().filter(|seat| seat.condition.votes());
+    let voters = observed
+        .seats
+        .iter()
+        .filter(|seat| seat.condition.is_voting());
     let mut losses: Vec<NodeLoss> = voters
         .map(|seat| loss_of(vec![seat.member.node_id.clone()]))
         .collect();
@@ -125,7 +133,7 @@ pub(crate) fn zones(deployment: &Deployment<'_>) -> Option<ZonesStatus> {
         }
     });
     let zones: Vec<ZoneStatus> = zones.collect();
-    let mut left = observed.voting();
+    let mut left = observed.voting_count();
     let mut largest: Vec<usize> = zones
         .iter()
         .map(|zone| left - zone.voters_outside)
@@ -133,7 +141,7 @@ pub(crate) fn zones(deployment: &Deployment<'_>) -> Option<ZonesStatus> {
     largest.sort_unstable_by_key(|voting| Reverse(*voting));
     let keeps_quorum = |lost: &usize| {
         left -= lost;
-        left >= observed.quorum_now()
+        left >= observed.current_quorum()
     };
     let tolerated = largest.into_iter().take_while(keeps_quorum).count();
     Some(ZonesStatus { tolerated, zones })
@@ -143,7 +151,7 @@ pub(crate) fn zones(deployment: &Deployment<'_>) -> Option<ZonesStatus> {
 /// urgent problem.
 pub(crate) fn zone_warnings(deployment: &Deployment<'_>, zones: &[ZoneStatus]) -> Vec<Warning> {
     let observed = &deployment.observed;
-    let (n, quorum) = (observed.seats.len(), observed.quorum_now());
+    let (n, quorum) = (observed.seats.len(), observed.current_quorum());
     let of_spares = observed
         .candidates
         .iter()
@@ -154,7 +162,7 @@ pub(crate) fn zone_warnings(deployment: &Deployment<'_>, zones: &[ZoneStatus]) -
         .map(|zone| &zone.zone)
         .chain(of_spares)
         .collect();
-    if used.len() < 2 || observed.voting() < quorum {
+    if used.len() < 2 || observed.voting_count() < quorum {
         return Vec::new();
     }
     let fullest = zones

@@ -22,9 +22,9 @@ use crate::{
     },
     types::{
         platform::Platform,
-        policy::{Declaration, Policy},
-        replicas::{ControlPlane, MemberHealth},
-        text::names,
+        policy::{AlertPolicy, ConditionDeclaration},
+        replicas::{ControlPlane, EtcdMemberHealth},
+        text::join_labels,
     },
 };
 
@@ -183,105 +183,109 @@ pub enum Warning {
 
 impl Warning {
     /// Declares each warning as a condition.
-    pub fn declarations(platform: Platform) -> Vec<Declaration> {
+    pub fn declarations(platform: Platform) -> Vec<ConditionDeclaration> {
         let nodes = || vec![NodeId::numbered(1), NodeId::numbered(2)];
         let zone = || "eu-1".parse::<Zone>().expect("a valid name");
-        let (critical, warning, info) = (Policy::critical, Policy::warning, Policy::INFO);
+        let (critical, warning, info) = (
+            AlertPolicy::critical,
+            AlertPolicy::warning,
+            AlertPolicy::INFO,
+        );
         let damaged = critical("AxolotlDiskDamaged");
         vec![
-            critical("AxolotlCannotHeal").of(&Self::CannotHeal {
+            critical("AxolotlCannotHeal").declare(&Self::CannotHeal {
                 fault: Notice::new("no_image", "there is no image axolotl-node"),
             }),
-            critical("AxolotlDataLost").of(&Self::DataLost { nodes: nodes() }),
-            damaged.of(&Self::BlocksDamaged {
+            critical("AxolotlDataLost").declare(&Self::DataLost { nodes: nodes() }),
+            damaged.declare(&Self::BlocksDamaged {
                 nodes: nodes(),
                 block: Height(12),
                 platform,
             }),
-            damaged.of(&Self::ConflictingBlocks { nodes: nodes() }),
-            damaged.of(&Self::StoreLostWrites),
-            warning("AxolotlDiskDamaged").of(&Self::BlocksRepaired { nodes: nodes() }),
+            damaged.declare(&Self::ConflictingBlocks { nodes: nodes() }),
+            damaged.declare(&Self::StoreLostWrites),
+            warning("AxolotlDiskDamaged").declare(&Self::BlocksRepaired { nodes: nodes() }),
             warning("AxolotlDiskDamaged")
                 .fails_strict()
-                .of(&Self::FormerValidatorBack { nodes: nodes() }),
-            warning("AxolotlHeadInFuture").of(&Self::HeadInFuture { seconds: 3_600 }),
-            warning("AxolotlCertificateExpiresSoon").fails_strict().of(
-                &Self::CertificateExpiring {
+                .declare(&Self::FormerValidatorBack { nodes: nodes() }),
+            warning("AxolotlHeadInFuture").declare(&Self::HeadInFuture { seconds: 3_600 }),
+            warning("AxolotlCertificateExpiresSoon")
+                .fails_strict()
+                .declare(&Self::CertificateExpiring {
                     nodes: nodes(),
                     time: "2026-01-30T00:00:00Z".to_owned(),
-                },
-            ),
-            warning("AxolotlHealingBlocked").of(&Self::ApproveAgain {
+                }),
+            warning("AxolotlHealingBlocked").declare(&Self::ApproveAgain {
                 epoch: Epoch(9),
                 change: "set gas-limit=30000000".to_owned(),
             }),
             warning("AxolotlHealingBlocked")
                 .fails_strict()
-                .of(&Self::SignerLimited {
+                .declare(&Self::SignerLimited {
                     bytes: 9_424,
                     fault: Notice::new("signer_failed", "the message is too long"),
                 }),
             warning("AxolotlNoStandbyRegistry")
-                .after(60)
+                .with_delay_s(60)
                 .fails_strict()
-                .of(&Self::NoStandby),
+                .declare(&Self::NoStandby),
             warning("AxolotlStoreDegraded")
-                .after(60)
+                .with_delay_s(60)
                 .fails_strict()
-                .of(&Self::StoreDegraded {
+                .declare(&Self::StoreDegraded {
                     member: "m2".to_owned(),
                     cause: "timed out".to_owned(),
                 }),
             warning("AxolotlZoneAtRisk")
-                .after(60)
+                .with_delay_s(60)
                 .fails_strict()
-                .of(&Self::ZoneAtRisk {
+                .declare(&Self::ZoneAtRisk {
                     zone: Some(zone()),
                     why: (&Risk::StoreQuorumLost).into(),
                 }),
             warning("AxolotlMaintenanceExpired")
                 .fails_check()
-                .of(&Self::MaintenanceExpired { zone: zone() }),
+                .declare(&Self::MaintenanceExpired { zone: zone() }),
             warning("AxolotlSparesMissing")
-                .after(60)
+                .with_delay_s(60)
                 .fails_check()
-                .of(&Self::SparesMissing {
+                .declare(&Self::SparesMissing {
                     ready: 0,
                     wanted: 1,
                     managed: false,
                 }),
-            info.of(&Self::AlertsUndelivered {
+            info.declare(&Self::AlertsUndelivered {
                 cause: "connection refused".to_owned(),
             }),
-            info.of(&Self::ReleaseDiffers(Drift {
+            info.declare(&Self::ReleaseDiffers(Drift {
                 release: "axolotl-node:0.7.0".to_owned(),
                 running: vec!["axolotl-node:0.6.0".to_owned()],
                 obstacle: None,
             })),
-            info.of(&Self::NoCharter),
-            info.of(&Self::OwnerShare {
+            info.declare(&Self::NoCharter),
+            info.declare(&Self::OwnerShare {
                 owner: "acme".parse().expect("a valid name"),
                 seats: 2,
                 n: 5,
             }),
-            info.of(&Self::TemplateIgnored {
+            info.declare(&Self::TemplateIgnored {
                 differences: "config.chainId".to_owned(),
             }),
-            info.of(&Self::StaleSettings {
+            info.declare(&Self::StaleSettings {
                 nodes: nodes(),
                 platform,
             }),
-            info.of(&Self::OpenRegistration),
-            info.of(&Self::PlainHttp),
-            info.of(&Self::TrustNeverMet { validators: 4 }),
-            info.of(&Self::FullZone {
+            info.declare(&Self::OpenRegistration),
+            info.declare(&Self::PlainHttp),
+            info.declare(&Self::TrustNeverMet { validators: 4 }),
+            info.declare(&Self::FullZone {
                 zone: Some(zone()),
                 validators: 3,
                 n: 4,
                 quorum: 3,
                 loss: ZoneLoss::Stop,
             }),
-            info.of(&Self::ShutDown),
+            info.declare(&Self::ShutDown),
         ]
     }
 }
@@ -295,25 +299,25 @@ impl fmt::Display for Warning {
             Self::DataLost { nodes } => write!(
                 f,
                 "the data directory of {} has vanished; do not stop such a node before it has been replaced",
-                names(nodes, ", ")
+                join_labels(nodes, ", ")
             ),
             Self::BlocksDamaged { nodes, block, platform } => write!(f,
                 "blocks are damaged or lost on {}, the first at height {block}; they are fetched from any node that has them. \
-                 If none does, keep all disks and {}", names(nodes, ", "), platform.restore()),
+                 If none does, keep all disks and {}", join_labels(nodes, ", "), platform.restore_advice()),
             Self::ConflictingBlocks { nodes } => write!(f,
                 "old copies or retired keys have signed a fork, whose blocks are on {}. Gateways leave these nodes out; stop them, and \
-                 keep their disks: clients may hold receipts of those blocks", names(nodes, ", ")),
+                 keep their disks: clients may hold receipts of those blocks", join_labels(nodes, ", ")),
             Self::FormerValidatorBack { nodes } => write!(
                 f,
                 "former validators are running from old disks, and the registry refuses them: {}. \
                  Switch these machines off, and keep clients away from them",
-                names(nodes, ", ")
+                join_labels(nodes, ", ")
             ),
-            Self::BlocksRepaired { nodes } => write!(f, "damaged blocks were repaired on {} in the last hour; check the disks", names(nodes, ", ")),
+            Self::BlocksRepaired { nodes } => write!(f, "damaged blocks were repaired on {} in the last hour; check the disks", join_labels(nodes, ", ")),
             Self::HeadInFuture { seconds } => write!(f,
                 "the last block's timestamp is {seconds} s ahead of the registry's clock; check all clocks. Blocks continue, \
                  but their timestamps stand still until the validators' clocks reach it"),
-            Self::CertificateExpiring { nodes, time } => write!(f, "the TLS certificate of {} is valid only until {time}; renew it (no restart needed)", names(nodes, ", ")),
+            Self::CertificateExpiring { nodes, time } => write!(f, "the TLS certificate of {} is valid only until {time}; renew it (no restart needed)", join_labels(nodes, ", ")),
             Self::StoreLostWrites => f.write_str(
                 "the registry's store has lost writes: its disk is damaged, or it is an older copy. Repeat recent revocations \
                  and other changes, and run `axolotl registry take-over`"),
@@ -324,8 +328,8 @@ impl fmt::Display for Warning {
             Self::StaleSettings { nodes, platform } => write!(
                 f,
                 "nodes are running with outdated settings: {}; restart them one at a time {}",
-                names(nodes, ", "),
-                platform.restart()
+                join_labels(nodes, ", "),
+                platform.restart_advice()
             ),
             Self::ZoneAtRisk { zone, why } => {
                 match zone {
@@ -451,14 +455,14 @@ impl ShellReports {
         let alone = (self.control.replicas.len() == 1).then_some(Warning::NoStandby);
         let down = self
             .control
-            .store
+            .etcd_members
             .iter()
             .filter_map(|member| match &member.health {
-                MemberHealth::Down { cause } => Some(Warning::StoreDegraded {
+                EtcdMemberHealth::Down { cause } => Some(Warning::StoreDegraded {
                     member: member.name.clone(),
                     cause: cause.clone(),
                 }),
-                MemberHealth::Up | MemberHealth::Unknown => None,
+                EtcdMemberHealth::Up | EtcdMemberHealth::Unknown => None,
             });
         let refused = self.signer_limit.clone();
         undelivered
@@ -478,10 +482,10 @@ pub(crate) fn trust_warning(state: &KernelState) -> Option<Warning> {
     let enforced = set.map(ValidatorSet::fault_model).unwrap_or_default();
     let needed = state
         .rules
-        .trust
+        .recovery_trust
         .required_survivors(rule, validators)
         .max(enforced.enforced_survivors(rule, validators));
-    let never = [state.rules.trust, enforced].contains(&FaultModel::Byzantine)
+    let never = [state.rules.recovery_trust, enforced].contains(&FaultModel::Byzantine)
         && needed >= rule.quorum(validators);
     never.then_some(Warning::TrustNeverMet { validators })
 }
@@ -494,7 +498,7 @@ pub(crate) fn obstacles<'a>(
     now: Now,
 ) -> Vec<Notice> {
     let mut obstacles = Vec::new();
-    obstacles.extend(fences::other_chain(state).as_ref().map(Notice::from));
+    obstacles.extend(fences::existing_chain(state).as_ref().map(Notice::from));
     obstacles.extend(faults.cloned());
     obstacles.extend(
         fences::fence(state, recovery, now)
@@ -516,7 +520,7 @@ pub(crate) fn warnings(cluster: &Cluster) -> Vec<Warning> {
     let nodes: Vec<NodeId> = lost.map(|node| node.record.label.clone()).collect();
     let expired = cluster.maintenance.reservation().filter(|one| one.expired);
     let warnings = [
-        refusals::shown(&cluster.kernel).map(|fault| Warning::CannotHeal {
+        refusals::refusal_to_show(&cluster.kernel).map(|fault| Warning::CannotHeal {
             fault: fault.clone(),
         }),
         (!nodes.is_empty()).then_some(Warning::DataLost { nodes }),
@@ -524,7 +528,7 @@ pub(crate) fn warnings(cluster: &Cluster) -> Vec<Warning> {
         cluster
             .kernel
             .rules
-            .plain_http
+            .exposes_plain_http
             .then_some(Warning::PlainHttp),
         trust_warning(&cluster.kernel),
         expired.map(|one| Warning::MaintenanceExpired {
@@ -568,10 +572,10 @@ fn share_warnings(state: &KernelState) -> impl Iterator<Item = Warning> {
 /// Returns a warning if spares are missing. A registry that has just started has not heard from them yet.
 pub(crate) fn spare_warning(state: &KernelState, now: Now) -> Option<Warning> {
     let wanted = state.rules.spare_nodes;
-    if wanted == 0 || state.membership.chain().is_none() || state.rules.is_news(Now::ZERO, now) {
+    if wanted == 0 || state.membership.chain().is_none() || state.rules.is_recent(Now::ZERO, now) {
         return None;
     }
-    let (ready, joining) = spare_reports::count(state, &state.verdicts(now), now);
+    let (ready, joining) = spare_reports::count(state, &state.liveness_verdicts(now), now);
     let managed = state.fleet.runs_nodes();
     let expected = if managed { ready + joining } else { ready };
     (expected < wanted).then_some(Warning::SparesMissing {

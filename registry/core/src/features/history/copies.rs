@@ -12,7 +12,7 @@ use crate::{
     Now,
     cluster::Cluster,
     kernel::{
-        nodes::{Node, liveness::Verdicts},
+        nodes::{Node, liveness::LivenessVerdicts},
         state::KernelState,
     },
     mutant,
@@ -45,7 +45,7 @@ fn gaps(beat: &Heartbeat) -> BlockRanges {
 
 /// Returns a node with its blocks, if it runs and they count.
 pub(crate) fn holder<'a>(state: &KernelState, node: &'a Node, now: Now) -> Option<Holder<'a>> {
-    let (at, beat) = node.live.beat.as_ref()?;
+    let (at, beat) = node.volatile.last_heartbeat.as_ref()?;
     let key = &node.record.public_key;
     let reports_conflict = beat
         .unfit
@@ -108,14 +108,14 @@ pub(crate) struct Census<'a> {
 
 impl<'a> Census<'a> {
     /// Counts; `None` while that would mislead, because no node is at the head or a new registry has not heard them all.
-    pub(crate) fn of(cluster: &'a Cluster, verdicts: &Verdicts, now: Now) -> Option<Self> {
+    pub(crate) fn of(cluster: &'a Cluster, verdicts: &LivenessVerdicts, now: Now) -> Option<Self> {
         let state = &cluster.kernel;
         state.membership.chain()?;
 
         let is_awaited = |node: &Node| {
             let verdict = verdicts.get(&node.record.label);
             verdict.is_some_and(|verdict| verdict.state == NodeState::Starting)
-                && node.live.beat.is_none()
+                && node.volatile.last_heartbeat.is_none()
                 && state.is_trusted(&node.record)
         };
         let is_early =
@@ -132,7 +132,7 @@ impl<'a> Census<'a> {
 
         // The stored floor also counts the nodes that are down.
         let first = state.membership.origin().first_block();
-        let stored = cluster.floor.of_chain(first);
+        let stored = cluster.history_floor.of_chain(first);
         let stored = stored.filter(|_| !mutant!(FloorOfTheLiving));
         let lowest = stored.map_or(lowest_configured, |floor| {
             floor.at(head).min(lowest_configured)

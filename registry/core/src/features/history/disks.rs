@@ -12,13 +12,13 @@ use crate::{
     kernel::{
         nodes::{
             Node,
-            disk::{DAY, space},
+            disk::{DAY, free_and_total_bytes},
         },
         state::KernelState,
     },
     types::{
-        policy::{Declaration, Policy},
-        text::names,
+        policy::{AlertPolicy, ConditionDeclaration},
+        text::join_labels,
     },
 };
 
@@ -91,41 +91,41 @@ pub enum DiskWarning {
 
 impl DiskWarning {
     /// Declares each warning as a condition.
-    pub fn declarations() -> Vec<Declaration> {
+    pub fn declarations() -> Vec<ConditionDeclaration> {
         let node = || NodeId::numbered(3);
-        let later = Policy::warning("AxolotlDiskFullWithinAWeek").after(60);
+        let later = AlertPolicy::warning("AxolotlDiskFullWithinAWeek").with_delay_s(60);
         vec![
             // Later alerts would only be its consequences.
-            Policy::warning("AxolotlDiskFullWithinADay")
-                .after(0)
-                .of(&Self::DiskNearlyFull {
+            AlertPolicy::warning("AxolotlDiskFullWithinADay")
+                .with_delay_s(0)
+                .declare(&Self::DiskNearlyFull {
                     zone: "m2".parse().ok(),
                     node: node(),
                     left_mb: 700,
                 }),
-            later.of(&Self::DiskFillsUp {
+            later.declare(&Self::DiskFillsUp {
                 node: node(),
                 hours: 130,
                 days: 5,
             }),
-            later.of(&Self::VolumeNotExpanded {
+            later.declare(&Self::VolumeNotExpanded {
                 nodes: vec![node()],
                 fault: Notice::new(
                     "kubernetes_volume_at_limit",
                     "it has reached KUBERNETES_STORAGE_LIMIT=500Gi; raise the limit",
                 ),
             }),
-            later.of(&Self::FullCopiesMissing {
+            later.declare(&Self::FullCopiesMissing {
                 have: 2,
                 wanted: 3,
                 first_block_held: true,
             }),
-            later.of(&Self::OverBudget {
+            later.declare(&Self::OverBudget {
                 node: node(),
                 used_mib: 1_400,
                 budget_mib: 1_024,
             }),
-            Policy::warning("AxolotlBackupOverdue").of(&Self::BackupFillsUp {
+            AlertPolicy::warning("AxolotlBackupOverdue").declare(&Self::BackupFillsUp {
                 kb: 800,
                 most_kb: SECRET_KB,
             }),
@@ -158,7 +158,7 @@ impl fmt::Display for DiskWarning {
                 return write!(
                     f,
                     "cannot expand the volume of {}: {fault}",
-                    names(nodes, ", ")
+                    join_labels(nodes, ", ")
                 );
             }
             Self::FullCopiesMissing {
@@ -210,7 +210,7 @@ pub(crate) fn disk_warnings(
     unexpanded: &[(NodeId, Notice)],
 ) -> Vec<DiskWarning> {
     let is_current = |node: &&Node| {
-        let beat = node.live.beat.as_ref();
+        let beat = node.volatile.last_heartbeat.as_ref();
         beat.is_some_and(|(at, _)| now.saturating_sub(*at) < state.rules.timings.unhealthy_after)
     };
     let nodes = state.nodes.all().values().filter(is_current);
@@ -240,8 +240,8 @@ pub(crate) fn disk_warnings(
 
 fn nearly_full(state: &KernelState, nodes: &[&Node]) -> Option<DiskWarning> {
     let short = nodes.iter().filter_map(|node| {
-        let (_, beat) = node.live.beat.as_ref()?;
-        let (left, total) = space(&beat.resources?, state.disk_limit(&node.record));
+        let (_, beat) = node.volatile.last_heartbeat.as_ref()?;
+        let (left, total) = free_and_total_bytes(&beat.resources?, state.disk_limit(&node.record));
         (left < total / LEAST_PART).then_some((left, &node.record.label))
     });
     // A full disk ends the heartbeats, and must not end the warning.
@@ -251,12 +251,12 @@ fn nearly_full(state: &KernelState, nodes: &[&Node]) -> Option<DiskWarning> {
             && node.record.superseded_by.is_none()
             && !state
                 .nodes
-                .namesakes(&node.record)
+                .successors_by_label(&node.record)
                 .any(|later| state.is_trusted(later))
     };
     let full = all.iter().filter_map(|(label, node)| {
         Some((
-            node.full_disk()
+            node.free_bytes_if_disk_full()
                 .filter(|_| state.is_trusted(&node.record) && is_in_use(node))?,
             label,
         ))
@@ -272,8 +272,11 @@ fn nearly_full(state: &KernelState, nodes: &[&Node]) -> Option<DiskWarning> {
 }
 
 fn fills_up(nodes: &[&Node]) -> Option<DiskWarning> {
-    let filling = nodes.iter().filter(|node| node.live.disk.is_filling());
-    let times = filling.filter_map(|node| Some((node.live.disk.full_in()?, &node.record.label)));
+    let filling = nodes
+        .iter()
+        .filter(|node| node.volatile.disk_trend.will_be_full_soon());
+    let times =
+        filling.filter_map(|node| Some((node.volatile.disk_trend.full_in()?, &node.record.label)));
     times.min().map(|(time, node)| DiskWarning::DiskFillsUp {
         node: node.clone(),
         hours: time.as_secs() / 3_600,
@@ -285,7 +288,7 @@ fn copies_missing(state: &KernelState, now: Now) -> Option<DiskWarning> {
     if !full_copies::are_needed(state) {
         return None;
     }
-    let have = full_copies::complete(state, &state.verdicts(now)).len();
+    let have = full_copies::complete(state, &state.liveness_verdicts(now)).len();
     let wanted = full_copies::wanted(state);
     (have < wanted).then(|| DiskWarning::FullCopiesMissing {
         have,

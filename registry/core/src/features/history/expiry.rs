@@ -34,17 +34,17 @@ use crate::{
     Now,
     cluster::Cluster,
     kernel::{
-        nodes::{Node, liveness::Verdicts},
+        nodes::{Node, liveness::LivenessVerdicts},
         observe::observed_instances::has_conflict,
         state::KernelState,
     },
     mutant,
     types::{
         call::CallError,
-        effect::Output,
+        effect::TurnOutput,
         instance::RuntimeCommand,
-        plan::{Action, Plan},
-        reason::Removal,
+        plan::{Plan, PlanAction},
+        reason::RemovalReason,
         refusal::CallRefusal,
         text::rfc3339,
     },
@@ -65,8 +65,10 @@ pub(crate) struct KeptInstance {
 pub(crate) fn data_of(state: &KernelState, managed: &NodeId, now: Now, wall_ms: u64) -> KeptData {
     let node = state.nodes.node_run_by(managed);
     let voted = node.is_some_and(|node| state.membership.has_named(&node.record.public_key));
-    let reported = node.map(|node| node.live.head).unwrap_or_default();
-    let beat = node.and_then(|node| node.live.beat.as_ref());
+    let reported = node
+        .map(|node| node.volatile.last_reported_head)
+        .unwrap_or_default();
+    let beat = node.and_then(|node| node.volatile.last_heartbeat.as_ref());
     // A node that this process never heard may hold every block, also if it never voted: the last process may have ended
     // between stopping the node and noting what is left of it.
     let is_unheard = node.is_some()
@@ -80,7 +82,7 @@ pub(crate) fn data_of(state: &KernelState, managed: &NodeId, now: Now, wall_ms: 
     KeptData {
         node: managed.clone(),
         voted,
-        conflict: why == Some(Removal::Conflict),
+        conflict: why == Some(RemovalReason::Conflict),
         head: match is_unheard {
             true => state.head(now),
             false => reported,
@@ -92,12 +94,12 @@ pub(crate) fn data_of(state: &KernelState, managed: &NodeId, now: Now, wall_ms: 
         archive: node.is_some_and(|node| node.record.archive && !node.has_lost_data()),
         release: Release::None,
         ordered: None,
-        disk: node.and_then(|node| node.live.disk_id),
+        disk: node.and_then(|node| node.volatile.disk_id),
     }
 }
 
 /// Returns how many validators have neither failed nor stopped.
-fn living_validators(state: &KernelState, verdicts: &Verdicts) -> usize {
+fn living_validators(state: &KernelState, verdicts: &LivenessVerdicts) -> usize {
     let lives = |key: &PublicKey| {
         let verdict = state
             .nodes
@@ -116,20 +118,20 @@ fn living_validators(state: &KernelState, verdicts: &Verdicts) -> usize {
 }
 
 /// Whether the validators that live make no quorum.
-fn lacks_quorum(state: &KernelState, verdicts: &Verdicts) -> bool {
+fn lacks_quorum(state: &KernelState, verdicts: &LivenessVerdicts) -> bool {
     let chain = state.membership.chain();
     chain.is_some_and(|chain| living_validators(state, verdicts) < chain.validators.quorum())
 }
 
 /// Returns what is open and may need the data of any node.
-fn open_matter(cluster: &Cluster, verdicts: &Verdicts, now: Now) -> Option<KeptFor> {
-    if cluster.kernel.recovering.is_some() || lacks_quorum(&cluster.kernel, verdicts) {
+fn open_matter(cluster: &Cluster, verdicts: &LivenessVerdicts, now: Now) -> Option<KeptFor> {
+    if cluster.kernel.recovery_in_progress.is_some() || lacks_quorum(&cluster.kernel, verdicts) {
         return Some(KeptFor::OpenRecovery);
     }
     let head = cluster.kernel.head(now);
     let awaits =
         |chain: &crate::kernel::membership::chain::TrackedChain| chain.awaits_first_block(head);
-    if head <= cluster.kernel.membership.entered().1
+    if head <= cluster.kernel.membership.epoch_first_seen().1
         || cluster.kernel.membership.chain().is_some_and(awaits)
     {
         return Some(KeptFor::FirstBlock);
@@ -200,7 +202,7 @@ fn too_few(
 fn few_copies(
     cluster: &Cluster,
     data: &KeptData,
-    verdicts: &Verdicts,
+    verdicts: &LivenessVerdicts,
     now: Now,
 ) -> Option<KeptFor> {
     let mut holders = holders_of(cluster, data, now);
@@ -219,7 +221,7 @@ fn few_copies(
 /// Returns the data that goes before its time, because its disk needs the space.
 fn yielding<'a>(
     cluster: &'a Cluster,
-    verdicts: &Verdicts,
+    verdicts: &LivenessVerdicts,
     open: Option<&KeptFor>,
     now: Now,
 ) -> Option<&'a NodeId> {
@@ -250,7 +252,11 @@ fn yielding<'a>(
 }
 
 /// Returns the data that is kept, with the next step where one is due.
-pub(crate) fn kept_places(cluster: &Cluster, verdicts: &Verdicts, now: Now) -> Vec<KeptInstance> {
+pub(crate) fn kept_places(
+    cluster: &Cluster,
+    verdicts: &LivenessVerdicts,
+    now: Now,
+) -> Vec<KeptInstance> {
     if cluster.retention.all().is_empty() {
         return Vec::new();
     }
@@ -282,7 +288,7 @@ pub(crate) fn kept_places(cluster: &Cluster, verdicts: &Verdicts, now: Now) -> V
 
 /// Whether a step is still due: earlier actions of the plan may have taken a while.
 pub(crate) fn is_due(cluster: &Cluster, label: &NodeId, step: KeptStep, now: Now) -> bool {
-    let places = kept_places(cluster, &cluster.kernel.verdicts(now), now);
+    let places = kept_places(cluster, &cluster.kernel.liveness_verdicts(now), now);
     let mut places = places.iter();
     places.any(|place| place.label == *label && place.step == Some(step))
 }
@@ -292,11 +298,11 @@ pub(crate) fn kept_shown(cluster: &Cluster, now: Now) -> Vec<KeptDataStatus> {
     if cluster.retention.all().is_empty() {
         return Vec::new();
     }
-    let verdicts = cluster.kernel.verdicts(now);
+    let verdicts = cluster.kernel.liveness_verdicts(now);
     let open = open_matter(cluster, &verdicts, now);
     let shown = |kept: &Kept| {
         let data = &kept.data;
-        let lifetime = data.lifetime(cluster.kernel.rules.keep_replaced);
+        let lifetime = data.lifetime(cluster.kernel.rules.replaced_data_ttl);
         let held_by = open.clone();
         let held_by = held_by.or_else(|| few_copies(cluster, data, &verdicts, now));
         let held_by = held_by.filter(|_| data.ordered != Some(KeptStep::Erase));
@@ -323,7 +329,7 @@ pub(crate) fn release(
         return Err(CallRefusal::NothingKept { node: node.clone() }.into());
     };
     let of_this = |why: &KeptFor| matches!(why, KeptFor::OpenConflict { node: n } if n == node);
-    let verdicts = cluster.kernel.verdicts(now);
+    let verdicts = cluster.kernel.liveness_verdicts(now);
     let open = open_matter(cluster, &verdicts, now);
     let open = open.filter(|why| !of_this(why));
     let why = open.or_else(|| few_copies(cluster, &kept.data, &verdicts, now));
@@ -346,9 +352,9 @@ pub(crate) fn plan(all: &[KeptInstance], now: Now, plan: &mut Plan) {
     for kept in all {
         let label = kept.label.clone();
         match kept.step {
-            Some(KeptStep::DestroyKey) => plan.actions.push(Action::DestroyKey(label)),
-            Some(KeptStep::Erase) => plan.actions.push(Action::Erase(label)),
-            None if kept.until > now => plan.look_at(kept.until),
+            Some(KeptStep::DestroyKey) => plan.actions.push(PlanAction::DestroyKey(label)),
+            Some(KeptStep::Erase) => plan.actions.push(PlanAction::Erase(label)),
+            None if kept.until > now => plan.replan_by(kept.until),
             None => {}
         }
     }
@@ -359,7 +365,7 @@ pub(crate) fn dispose(
     cluster: &mut Cluster,
     label: NodeId,
     step: KeptStep,
-    out: &mut Output,
+    out: &mut TurnOutput,
 ) -> Option<RuntimeCommand> {
     if !expiry::is_due(cluster, &label, step, out.at.now) {
         return None;
@@ -372,7 +378,7 @@ pub(crate) fn dispose(
 }
 
 /// Keeps the data of an instance that the runtime has removed. A repeated removal must not undo what was decided about it.
-pub(crate) fn keep(cluster: &mut Cluster, label: &NodeId, out: &mut Output) {
+pub(crate) fn keep(cluster: &mut Cluster, label: &NodeId, out: &mut TurnOutput) {
     if !cluster.retention.all().contains_key(label)
         && cluster.kernel.fleet.managed().contains_key(label)
     {

@@ -27,10 +27,10 @@ use crate::{
     kernel::state::KernelState,
     mutant,
     types::{
-        effect::Output,
-        node::{Leaving, NodeRecord},
-        rights::Standing,
-        stored::Write,
+        effect::TurnOutput,
+        node::{DepartureKind, NodeRecord},
+        rights::SeatApproval,
+        stored::StoreWrite,
     },
 };
 
@@ -91,8 +91,8 @@ fn is_gone(state: &KernelState, key: &PublicKey) -> bool {
     state.nodes.by_key(key).is_none_or(|node| {
         let record = &node.record;
         record.superseded_by.is_some()
-            || record.standing == Standing::Revoked
-            || record.leaving == Some(Leaving::Delete)
+            || record.approval == SeatApproval::Revoked
+            || record.leaving == Some(DepartureKind::Delete)
     })
 }
 
@@ -111,7 +111,8 @@ impl Floor {
     ) -> Self {
         let stored = stored.unwrap_or_else(|| {
             let claims_all = |record: &&NodeRecord| {
-                (record.full_copy || record.archive) && record.leaving != Some(Leaving::Delete)
+                (record.full_copy || record.archive)
+                    && record.leaving != Some(DepartureKind::Delete)
             };
             let full_nodes = records.filter(claims_all);
             StoredFloor {
@@ -148,12 +149,12 @@ impl Floor {
         self.stored.is_loss_presumed
     }
 
-    pub(crate) fn set_loss_presumed(&mut self, is_presumed: bool, out: &mut Output) {
+    pub(crate) fn set_loss_presumed(&mut self, is_presumed: bool, out: &mut TurnOutput) {
         self.change(out, |stored| stored.is_loss_presumed = is_presumed);
     }
 
     /// Records the setting in the heartbeat that a node has just sent.
-    pub(crate) fn heard(&mut self, state: &KernelState, key: &PublicKey, out: &mut Output) {
+    pub(crate) fn heard(&mut self, state: &KernelState, key: &PublicKey, out: &mut TurnOutput) {
         let node = state.nodes.by_key(key).filter(|_| !is_gone(state, key));
         let holder = node.and_then(|node| copies::holder(state, node, out.at.now));
         let Some(Holder { beat, .. }) = holder.filter(|holder| !holder.beat.syncing) else {
@@ -186,13 +187,17 @@ impl Floor {
 
     /// Stops counting these nodes, as an operator has decided. One that reports again counts again,
     /// unless it was removed.
-    pub(crate) fn release(&mut self, is_released: impl Fn(&PublicKey) -> bool, out: &mut Output) {
+    pub(crate) fn release(
+        &mut self,
+        is_released: impl Fn(&PublicKey) -> bool,
+        out: &mut TurnOutput,
+    ) {
         self.change(out, |stored| {
             stored.depths.retain(|key, _| !is_released(key));
         });
     }
 
-    fn change(&mut self, out: &mut Output, change: impl FnOnce(&mut StoredFloor)) {
+    fn change(&mut self, out: &mut TurnOutput, change: impl FnOnce(&mut StoredFloor)) {
         let mut next = self.stored.clone();
         change(&mut next);
         if next == self.stored {
@@ -200,7 +205,7 @@ impl Floor {
         }
 
         if !mutant!(FloorNotStored) {
-            out.persist(Write::Floor(next.clone()));
+            out.persist(StoreWrite::HistoryFloor(next.clone()));
         }
         self.stored = next;
     }
@@ -213,5 +218,5 @@ pub(crate) fn shown(cluster: &Cluster) -> Option<HistoryFloor> {
     let given_up = cluster.restoration.accepted().range_containing(first);
     let oldest = given_up.map_or(first, |blocks| Height(blocks.end().saturating_add(1)));
 
-    cluster.floor.of_chain(oldest)
+    cluster.history_floor.of_chain(oldest)
 }

@@ -22,7 +22,7 @@ use super::{
 use crate::{
     Now,
     kernel::{
-        nodes::{Node, liveness::Verdicts},
+        nodes::{Node, liveness::LivenessVerdicts},
         state::KernelState,
     },
     mutant,
@@ -67,7 +67,7 @@ pub(crate) fn stays(state: &KernelState, node: &Node) -> bool {
         .managed_of(record)
         .map(|managed| &managed.record);
     let is_removable = managed.is_some_and(|managed| managed.origin == InstanceOrigin::Registry);
-    let beat = node.live.beat.as_ref().map(|(_, beat)| beat);
+    let beat = node.volatile.last_heartbeat.as_ref().map(|(_, beat)| beat);
     let is_able =
         |beat: &Heartbeat| beat.history.is_some() && beat.unfit.is_none() && !beat.data_lost;
     state.may_validate(record)
@@ -81,7 +81,7 @@ fn is_designated(node: &Node) -> bool {
     node.record.full_copy || node.history().is_some_and(|history| history.full_copy)
 }
 
-fn is_in(verdicts: &Verdicts, node: &Node, state: NodeState) -> bool {
+fn is_in(verdicts: &LivenessVerdicts, node: &Node, state: NodeState) -> bool {
     let verdict = verdicts.get(&node.record.label);
     verdict.is_some_and(|verdict| verdict.state == state)
 }
@@ -90,7 +90,7 @@ fn is_in(verdicts: &Verdicts, node: &Node, state: NodeState) -> bool {
 pub(crate) fn is_first_block_held(state: &KernelState) -> bool {
     let origin = state.membership.origin();
     state.nodes.all().values().any(|node| {
-        let beat = node.live.beat.as_ref();
+        let beat = node.volatile.last_heartbeat.as_ref();
         let holds = beat.is_some_and(|(_, beat)| {
             origin.is_history_complete(beat.oldest) && beat.height > origin.height()
         });
@@ -116,7 +116,7 @@ fn has_room(state: &KernelState, node: &Node, beat: &Heartbeat, now: Now) -> boo
         }
         // The first heartbeats of a process have no sizes yet.
         None => {
-            let since = node.live.caught_up_since;
+            let since = node.volatile.caught_up_since;
             since.is_some_and(|since| now >= since + state.rules.timings.unhealthy_after)
         }
     }
@@ -125,7 +125,7 @@ fn has_room(state: &KernelState, node: &Node, beat: &Heartbeat, now: Now) -> boo
 /// Returns the node to designate next, if there are too few full copies.
 pub(crate) fn next_designee(
     state: &KernelState,
-    verdicts: &Verdicts,
+    verdicts: &LivenessVerdicts,
     at: Moment,
 ) -> Option<NodeId> {
     let staying = || state.nodes.all().values().filter(|node| stays(state, node));
@@ -134,7 +134,8 @@ pub(crate) fn next_designee(
         return None;
     }
     let is_present = |node: &&Node| {
-        let silent = Duration::from_millis(at.wall_ms.saturating_sub(node.live.heard_ms));
+        let silent =
+            Duration::from_millis(at.wall_ms.saturating_sub(node.volatile.last_seen_wall_ms));
         let key = &node.record.public_key;
         let is_replaced =
             state.membership.has_named(key) && !state.membership.has_or_gets_seat(key);
@@ -150,7 +151,7 @@ pub(crate) fn next_designee(
         return None;
     }
     let rank = |node: &Node| {
-        let (_, beat) = node.live.beat.as_ref()?;
+        let (_, beat) = node.volatile.last_heartbeat.as_ref()?;
         let has_budget = beat.history?.budget.is_some();
         let has_seat = state.membership.has_or_gets_seat(&node.record.public_key);
         let is_eligible = !is_designated(node)
@@ -173,13 +174,16 @@ pub(crate) fn next_designee(
 }
 
 /// Returns the complete full copies with their heads, the highest first.
-pub(crate) fn complete<'a>(state: &'a KernelState, verdicts: &Verdicts) -> Vec<(&'a Node, Height)> {
+pub(crate) fn complete<'a>(
+    state: &'a KernelState,
+    verdicts: &LivenessVerdicts,
+) -> Vec<(&'a Node, Height)> {
     let epoch = state
         .membership
         .chain()
         .map(|chain| chain.validators.epoch());
     let promised = |node: &'a Node| {
-        let (_, beat) = node.live.beat.as_ref()?;
+        let (_, beat) = node.volatile.last_heartbeat.as_ref()?;
         let history = beat.history?;
         let is_promised =
             history.full_copy || (node.record.full_copy && mutant!(PromiseNotAwaited));
@@ -207,7 +211,11 @@ pub(crate) fn complete<'a>(state: &'a KernelState, verdicts: &Verdicts) -> Vec<(
 }
 
 /// Returns the permit to prune the blocks that enough full copies hold; `None` while there are too few.
-pub(crate) fn permit(state: &KernelState, verdicts: &Verdicts, now: Now) -> Option<Directive> {
+pub(crate) fn permit(
+    state: &KernelState,
+    verdicts: &LivenessVerdicts,
+    now: Now,
+) -> Option<Directive> {
     let complete = complete(state, verdicts);
     let copies = complete.get(..wanted(state))?;
     let (_, held) = match mutant!(LaggingCopyCounts) {

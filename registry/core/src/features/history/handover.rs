@@ -6,7 +6,7 @@ use axolotl_common::{
 };
 
 use crate::kernel::{
-    nodes::{Node, liveness::Verdicts},
+    nodes::{Node, liveness::LivenessVerdicts},
     state::KernelState,
 };
 
@@ -17,17 +17,21 @@ const PRUNING_SKEW_BLOCKS: u64 = 2 * 1_024;
 fn others<'a>(
     state: &'a KernelState,
     label: &'a NodeId,
-    verdicts: &'a Verdicts,
+    verdicts: &'a LivenessVerdicts,
 ) -> impl Iterator<Item = (&'a Node, &'a Heartbeat)> {
     state.nodes.all().iter().filter_map(move |(other, node)| {
-        let (_, beat) = node.live.beat.as_ref()?;
+        let (_, beat) = node.volatile.last_heartbeat.as_ref()?;
         (other != label && verdicts.get(other)?.state == NodeState::Healthy).then_some((node, beat))
     })
 }
 
 /// Whether the validators are still copying the pool of a node that has left them. One copy is enough, so no single validator can
 /// keep the node running.
-pub(crate) fn serves_pool(state: &KernelState, label: &NodeId, verdicts: &Verdicts) -> bool {
+pub(crate) fn serves_pool(
+    state: &KernelState,
+    label: &NodeId,
+    verdicts: &LivenessVerdicts,
+) -> bool {
     let Some(chain) = state.membership.chain() else {
         return false;
     };
@@ -42,13 +46,19 @@ pub(crate) fn serves_pool(state: &KernelState, label: &NodeId, verdicts: &Verdic
 pub(crate) fn unique_state(
     state: &KernelState,
     label: &NodeId,
-    verdicts: &Verdicts,
+    verdicts: &LivenessVerdicts,
 ) -> Option<[Height; 2]> {
-    let (_, beat) = state.nodes.all().get(label)?.live.beat.as_ref()?;
+    let (_, beat) = state
+        .nodes
+        .all()
+        .get(label)?
+        .volatile
+        .last_heartbeat
+        .as_ref()?;
     let (oldest, mut held_from) = (beat.state?.oldest, beat.height);
     for (node, other) in others(state, label, verdicts) {
         if node.record.leaving.is_some()
-            || node.live.caught_up_since.is_none()
+            || node.volatile.caught_up_since.is_none()
             || !state.is_trusted(&node.record)
         {
             continue;

@@ -23,8 +23,10 @@ use axolotl_common::{
 };
 
 use crate::{
-    kernel::{nodes::liveness::Verdicts, observe::fences, recovery::Recovery, state::KernelState},
-    types::{cluster_event::ClusterEvent, disks::DiskEvent, effect::Output, node::NodeRecord},
+    kernel::{
+        nodes::liveness::LivenessVerdicts, observe::fences, recovery::Recovery, state::KernelState,
+    },
+    types::{cluster_event::ClusterEvent, disks::DiskEvent, effect::TurnOutput, node::NodeRecord},
 };
 
 /// Heartbeat intervals between two directives about a node's blocks: each costs a signature and an fsync.
@@ -38,7 +40,7 @@ pub(crate) fn review(
     recovery: &Recovery,
     key: &PublicKey,
     offers: &[HistoryOffer],
-    out: &mut Output,
+    out: &mut TurnOutput,
 ) {
     let Some(label) = state.nodes.labels().get(key).cloned() else {
         return;
@@ -46,14 +48,14 @@ pub(crate) fn review(
     remember(state, &label, out);
     let now = out.at.now;
     if !full_copies::are_needed(state)
-        || state.recovering.is_some()
+        || state.recovery_in_progress.is_some()
         || state.provenance.is_unconfirmed()
         || state.fleet.is_shut_down()
         || fences::fence(state, recovery, now).is_some()
     {
         return;
     }
-    let verdicts = state.verdicts(now);
+    let verdicts = state.liveness_verdicts(now);
     // Without a source of the first block, no full copy could ever become complete.
     let first = state.membership.origin().first_block();
     let mut offered = offers.iter().filter_map(|offer| offer.holds.as_ref());
@@ -78,18 +80,20 @@ pub(crate) fn review(
     };
     if let Some(order) = order {
         let interval = state.rules.timings.heartbeat_interval * HEARTBEATS_PER_DIRECTIVE;
-        state.nodes.order_history(&label, order, interval, out);
+        state
+            .nodes
+            .queue_history_directive(&label, order, interval, out);
     }
 }
 
 /// Stores what the next start of the registry should know of a trusted node: its promise, its size as a full copy, and the growth
 /// of its disk.
-fn remember(state: &mut KernelState, label: &NodeId, out: &mut Output) {
+fn remember(state: &mut KernelState, label: &NodeId, out: &mut TurnOutput) {
     let node = &state.nodes.all()[label];
     let stored = &node.record;
     let is_new_promise =
         !stored.full_copy && node.history().is_some_and(|history| history.full_copy);
-    let growth = node.live.disk.growth();
+    let growth = node.volatile.disk_trend.growth();
     let new_growth =
         growth.filter(|growth| stored.growth.is_none_or(|old| growth.differs_from(old)));
     let full_copy_bytes = node.full_copy_bytes();
@@ -107,7 +111,7 @@ fn remember(state: &mut KernelState, label: &NodeId, out: &mut Output) {
 }
 
 /// Whether a node must keep running, because others still fetch its blocks or its pending transactions.
-pub(crate) fn is_needed(state: &KernelState, label: &NodeId, verdicts: &Verdicts) -> bool {
+pub(crate) fn is_needed(state: &KernelState, label: &NodeId, verdicts: &LivenessVerdicts) -> bool {
     serving::serves_history(state, label, verdicts) || handover::serves_pool(state, label, verdicts)
 }
 

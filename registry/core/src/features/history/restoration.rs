@@ -25,8 +25,8 @@ use crate::{
     cluster::Cluster,
     kernel::state::KernelState,
     types::{
-        cluster_event::ClusterEvent, disks::DiskEvent, effect::Output, refusal::CallRefusal,
-        stored::Write,
+        cluster_event::ClusterEvent, disks::DiskEvent, effect::TurnOutput, refusal::CallRefusal,
+        stored::StoreWrite,
     },
 };
 
@@ -140,9 +140,9 @@ impl Restoration {
             .retain(|key, _| state.nodes.by_key(key).is_some());
     }
 
-    fn accept(&mut self, accepted: AcceptedLoss, out: &mut Output) {
+    fn accept(&mut self, accepted: AcceptedLoss, out: &mut TurnOutput) {
         if accepted != self.accepted {
-            out.persist(Write::AcceptedLoss(accepted.clone()));
+            out.persist(StoreWrite::AcceptedLoss(accepted.clone()));
             self.accepted = accepted;
         }
     }
@@ -231,7 +231,7 @@ pub(crate) fn wanted_readers(cluster: &mut Cluster, now: Now) -> Vec<NodeId> {
             (disk.awaited, disk.failed) = (None, Some((now, fault)));
         }
     }
-    let verdicts = cluster.kernel.verdicts(now);
+    let verdicts = cluster.kernel.liveness_verdicts(now);
     let Some(census) = Census::of(cluster, &verdicts, now) else {
         return Vec::new();
     };
@@ -274,7 +274,7 @@ pub(crate) fn wanted_readers(cluster: &mut Cluster, now: Now) -> Vec<NodeId> {
 /// Whether some blocks are missing, and no reader offers any.
 pub(crate) fn lacks_reader(cluster: &Cluster, now: Now) -> bool {
     let (state, own) = (&cluster.kernel, &cluster.restoration);
-    let verdicts = state.verdicts(now);
+    let verdicts = state.liveness_verdicts(now);
     let missing = Census::of(cluster, &verdicts, now).map(|census| census.awaited());
     let missing = missing.unwrap_or_default().without(own.accepted());
     !missing.is_empty() && own.offers(now).next().is_none()
@@ -300,7 +300,7 @@ pub(crate) fn offer(
     }
     let state = &cluster.kernel;
     let damaged = copies::unrepairable(state, now);
-    let awaited = match Census::of(cluster, &state.verdicts(now), now) {
+    let awaited = match Census::of(cluster, &state.liveness_verdicts(now), now) {
         Some(census) => census.awaited().union(&damaged),
         None if damaged.is_empty() => return None,
         None => damaged,
@@ -360,12 +360,12 @@ fn restart_with(
 }
 
 /// Updates the accepted loss by the heartbeat of a trusted node at the head.
-fn review_loss(cluster: &mut Cluster, key: &PublicKey, out: &mut Output) {
+fn review_loss(cluster: &mut Cluster, key: &PublicKey, out: &mut TurnOutput) {
     let state = &cluster.kernel;
     let Some((_, beat)) = state
         .nodes
         .by_key(key)
-        .and_then(|node| node.live.beat.as_ref())
+        .and_then(|node| node.volatile.last_heartbeat.as_ref())
     else {
         return;
     };
@@ -381,9 +381,9 @@ fn review_loss(cluster: &mut Cluster, key: &PublicKey, out: &mut Output) {
             blocks: accepted.blocks.union(&absent).union(&beat.gaps),
             restart,
         };
-        cluster.floor.set_loss_presumed(true, out);
+        cluster.history_floor.set_loss_presumed(true, out);
     }
-    if cluster.floor.is_loss_presumed() {
+    if cluster.history_floor.is_loss_presumed() {
         accepted.blocks = accepted.blocks.without(&archived(cluster, out.at.now));
     }
 
@@ -393,18 +393,22 @@ fn review_loss(cluster: &mut Cluster, key: &PublicKey, out: &mut Output) {
 }
 
 /// Acts on a node's heartbeat. Returns the offers for that node, the data of nodes before backups.
-pub(crate) fn heard(cluster: &mut Cluster, key: &PublicKey, out: &mut Output) -> Vec<HistoryOffer> {
+pub(crate) fn heard(
+    cluster: &mut Cluster,
+    key: &PublicKey,
+    out: &mut TurnOutput,
+) -> Vec<HistoryOffer> {
     let state = &cluster.kernel;
     let now = out.at.now;
     let node = state
         .nodes
         .by_key(key)
         .filter(|node| state.is_trusted(&node.record));
-    let Some((_, beat)) = node.and_then(|node| node.live.beat.as_ref()) else {
+    let Some((_, beat)) = node.and_then(|node| node.volatile.last_heartbeat.as_ref()) else {
         return Vec::new();
     };
 
-    cluster.floor.heard(state, key, out);
+    cluster.history_floor.heard(state, key, out);
     cluster.restoration.note_backfill(state, *key, beat, now);
     if !beat.syncing {
         review_loss(cluster, key, out);
@@ -426,10 +430,10 @@ pub(crate) fn heard(cluster: &mut Cluster, key: &PublicKey, out: &mut Output) ->
 pub(crate) fn accept_loss(
     cluster: &mut Cluster,
     blocks: &BlockRanges,
-    out: &mut Output,
+    out: &mut TurnOutput,
 ) -> Result<Notice, CallRefusal> {
     let now = out.at.now;
-    let verdicts = cluster.kernel.verdicts(now);
+    let verdicts = cluster.kernel.liveness_verdicts(now);
     let census = Census::of(cluster, &verdicts, now).ok_or(CallRefusal::NothingMissing)?;
     let blocks = census.unserved().intersection(blocks);
     if blocks.is_empty() {
@@ -451,10 +455,12 @@ pub(crate) fn accept_loss(
         .map(|holder| holder.node.record.public_key)
         .collect();
 
-    cluster.floor.set_loss_presumed(false, out);
+    cluster.history_floor.set_loss_presumed(false, out);
     cluster.restoration.accept(accepted, out);
     if gives_up_nodes {
-        cluster.floor.release(|key| !running.contains(key), out);
+        cluster
+            .history_floor
+            .release(|key| !running.contains(key), out);
     }
 
     let event = ClusterEvent::Disk(DiskEvent::HistoryLossAccepted { blocks });

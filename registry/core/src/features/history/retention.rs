@@ -9,8 +9,8 @@ use crate::{
     Now, mutant,
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, Moment, Output},
-        stored::Write,
+        effect::{Effect, Moment, TurnOutput},
+        stored::StoreWrite,
     },
 };
 
@@ -71,24 +71,24 @@ impl Retention {
         self.last_erased
     }
 
-    pub(crate) fn keep(&mut self, data: KeptData, out: &mut Output) {
-        out.persist(Write::Keep(data.clone()));
+    pub(crate) fn keep(&mut self, data: KeptData, out: &mut TurnOutput) {
+        out.persist(StoreWrite::RetainedData(data.clone()));
         self.insert(data, out.at);
         out.push(Effect::Replan);
     }
 
     /// Stores which step the runtime may take at any time from now on.
-    pub(crate) fn order(&mut self, node: &NodeId, step: Option<KeptStep>, out: &mut Output) {
+    pub(crate) fn order(&mut self, node: &NodeId, step: Option<KeptStep>, out: &mut TurnOutput) {
         if let Some(kept) = self.kept.get_mut(node)
             && kept.data.ordered != step
             && !mutant!(ErasureNotStored)
         {
             kept.data.ordered = step;
-            out.persist(Write::Keep(kept.data.clone()));
+            out.persist(StoreWrite::RetainedData(kept.data.clone()));
         }
     }
 
-    pub(crate) fn key_destroyed(&mut self, node: &NodeId, out: &mut Output) {
+    pub(crate) fn key_destroyed(&mut self, node: &NodeId, out: &mut TurnOutput) {
         let Some(kept) = self.kept.get(node) else {
             return;
         };
@@ -104,13 +104,13 @@ impl Retention {
         }));
     }
 
-    pub(crate) fn erased(&mut self, node: &NodeId, out: &mut Output) {
+    pub(crate) fn erased(&mut self, node: &NodeId, out: &mut TurnOutput) {
         let Some(kept) = self.kept.remove(node) else {
             return;
         };
         self.inherited.remove(node);
         self.last_erased = Some(out.at.now);
-        out.persist(Write::Erased(node.clone()));
+        out.persist(StoreWrite::DataErased(node.clone()));
         if kept.data.voted {
             out.event(&ClusterEvent::Data(DataStep::DataRemoved {
                 node: node.clone(),
@@ -120,7 +120,7 @@ impl Retention {
 
     /// Postpones the next step, after the runtime failed at it. This start withdraws its own order: a machine may be away for
     /// days, and its data may be needed by then.
-    pub(crate) fn postpone(&mut self, node: &NodeId, out: &mut Output) {
+    pub(crate) fn postpone(&mut self, node: &NodeId, out: &mut TurnOutput) {
         if let Some(kept) = self.kept.get_mut(node) {
             kept.retry_at = out.at.now + DATA_RETRY;
         }

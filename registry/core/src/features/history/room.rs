@@ -41,8 +41,8 @@ pub(crate) fn pressure(cluster: &Cluster, data: &KeptData, now: Now) -> Pressure
     for holder in copies::holders(state, now) {
         let Some((at, Some(found))) = holder
             .node
-            .live
-            .beat
+            .volatile
+            .last_heartbeat
             .as_ref()
             .map(|(at, beat)| (*at, beat.resources))
         else {

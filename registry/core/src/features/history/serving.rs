@@ -10,7 +10,7 @@ use super::{
     copies::{self, HEAD},
     full_copies,
 };
-use crate::kernel::{nodes::liveness::Verdicts, state::KernelState};
+use crate::kernel::{nodes::liveness::LivenessVerdicts, state::KernelState};
 
 /// Fewest other living nodes that must hold the blocks of a node that goes, however few may lie.
 const LEAST_COPIES: usize = 2;
@@ -24,13 +24,17 @@ pub(crate) fn copies_needed(state: &KernelState) -> usize {
 
 /// Whether a running node holds blocks that others are fetching, and that too few others hold. Nobody waits for nodes that
 /// keep fewer blocks by their settings, except a full copy: it runs until enough others are known to hold its blocks.
-pub(crate) fn serves_history(state: &KernelState, label: &NodeId, verdicts: &Verdicts) -> bool {
+pub(crate) fn serves_history(
+    state: &KernelState,
+    label: &NodeId,
+    verdicts: &LivenessVerdicts,
+) -> bool {
     let Some(own) = state.nodes.all().get(label) else {
         return false;
     };
     let is_full_copy = own.record.full_copy && state.is_trusted(&own.record);
     let origin = state.membership.origin();
-    let own_blocks = match &own.live.beat {
+    let own_blocks = match &own.volatile.last_heartbeat {
         Some((_, beat)) => copies::claimed(state, beat),
         // A registry that has just started has no heartbeats.
         None if is_full_copy => BlockRanges::of(origin.first_block(), HEAD),
@@ -44,9 +48,9 @@ pub(crate) fn serves_history(state: &KernelState, label: &NodeId, verdicts: &Ver
         let lives = verdict.is_some_and(|verdict| verdict.state == NodeState::Healthy);
         // Another one that leaves may be gone before the blocks have arrived.
         let stays = other != label && node.record.leaving.is_none();
-        let has_caught_up = node.live.caught_up_since.is_some();
+        let has_caught_up = node.volatile.caught_up_since.is_some();
         let counts = lives && stays && has_caught_up && state.may_validate(&node.record);
-        let Some((_, beat)) = node.live.beat.as_ref().filter(|_| counts) else {
+        let Some((_, beat)) = node.volatile.last_heartbeat.as_ref().filter(|_| counts) else {
             continue;
         };
 

@@ -23,15 +23,15 @@ use super::{
 use crate::{
     DiskWarning, Now,
     cluster::{Cluster, tests::*},
-    kernel::{fleet::backoff::Urgency, handlers::heartbeats, recovery::Recovery},
+    kernel::{fleet::backoff::RestartUrgency, handlers::heartbeats, recovery::Recovery},
     types::{
-        disks::ShortVolume,
-        effect::{Effect, Moment, Output},
-        instance::{Crash, Exit},
-        node::{Leaving, NodeRecord},
+        disks::VolumeToExpand,
+        effect::{Effect, Moment, TurnOutput},
+        instance::{CrashCause, InstanceExit},
+        node::{DepartureKind, NodeRecord},
         recovery_state::StoreProvenance,
-        rights::Standing,
-        stored::Stored,
+        rights::SeatApproval,
+        stored::StoreContents,
     },
     views::status,
 };
@@ -43,7 +43,7 @@ struct Network {
     state: Cluster,
     now: Now,
     beats: Vec<Heartbeat>,
-    stored: Stored,
+    stored: StoreContents,
     /// The offers in the answer to the last heartbeat.
     offers: Vec<HistoryOffer>,
     /// Writes to the store so far.
@@ -63,9 +63,9 @@ impl Network {
                 .all_mut()
                 .get_mut(&NodeId::numbered(i.into()))
                 .unwrap();
-            node.live.stream = 1;
-            node.record.standing = Standing::Approved;
-            let beat = &mut node.live.beat.as_mut().unwrap().1;
+            node.volatile.stream_number = 1;
+            node.record.approval = SeatApproval::Approved;
+            let beat = &mut node.volatile.last_heartbeat.as_mut().unwrap().1;
             let budget = DataBudget {
                 limit_bytes: 8 * GIB,
                 used_bytes: used_gib * GIB,
@@ -80,7 +80,7 @@ impl Network {
             state,
             now: AT,
             beats,
-            stored: Stored::default(),
+            stored: StoreContents::default(),
             offers: Vec::new(),
             writes: 0,
         }
@@ -109,10 +109,10 @@ impl Network {
         self.now += Duration::from_secs(10);
         let (now, wall_ms) = (self.now, self.now.as_millis() as u64);
         let recovery = Recovery::new(
-            Stored::default().recovery(),
+            StoreContents::default().recovery(),
             self.state.kernel.rules.timings,
         );
-        let mut out = Output::new(Moment { now, wall_ms }, 1);
+        let mut out = TurnOutput::new(Moment { now, wall_ms }, 1);
         for i in nodes {
             let beat = &mut self.beats[usize::from(*i) - 1];
             beat.seq = wall_ms;
@@ -135,14 +135,18 @@ impl Network {
                 &self.offers,
                 &mut out,
             );
-            let taken = self.state.kernel.nodes.take_orders(&member(*i).node_id);
+            let taken = self
+                .state
+                .kernel
+                .nodes
+                .take_queued_directives(&member(*i).node_id);
             orders.extend(taken.into_iter().map(|order| (*i, order)));
         }
         self.persist(out);
         orders
     }
 
-    fn persist(&mut self, out: Output) {
+    fn persist(&mut self, out: TurnOutput) {
         for effect in out.finish().0 {
             if let Effect::Persist(write) = effect {
                 self.stored.write(&write).unwrap();
@@ -202,7 +206,7 @@ fn nobody_is_designated_before_a_budget_is_tight() {
         (vec![], vec![])
     );
     assert_eq!(network.warnings(), []);
-    network.record(5).standing = Standing::Revoked;
+    network.record(5).approval = SeatApproval::Revoked;
     network.history(5).budget.as_mut().unwrap().used_bytes = 9 * GIB;
     assert_eq!(network.round(&ALL), [], "a stranger's report");
 }
@@ -317,7 +321,7 @@ fn a_permit_covers_what_every_full_copy_holds() {
         ),
         (
             "leaves",
-            |network| network.record(2).leaving = Some(Leaving::Drain),
+            |network| network.record(2).leaving = Some(DepartureKind::Drain),
             None,
         ),
     ];
@@ -348,8 +352,8 @@ fn a_successor_needs_room_for_the_largest_full_copy() {
         network.beats[3].resources = Some(disk_with(10, 100));
         network.round(&ALL);
         // Only the record of node1 still has its size.
-        network.record(1).leaving = Some(Leaving::Drain);
-        network.state.kernel.nodes.exited(&NodeId::numbered(1));
+        network.record(1).leaving = Some(DepartureKind::Drain);
+        network.state.kernel.nodes.note_exit(&NodeId::numbered(1));
         network.round(&ALL[1..]);
         network
     };
@@ -361,7 +365,7 @@ fn a_successor_needs_room_for_the_largest_full_copy() {
     assert_eq!(network.designated(), [1, 2, 4]);
 
     let mut network = without_room();
-    network.state.kernel.nodes.exited(&NodeId::numbered(3));
+    network.state.kernel.nodes.note_exit(&NodeId::numbered(3));
     network.beats[2].resources = None;
     network.round(&ALL[1..]);
     assert_eq!(network.designated(), [1, 2], "node3 has just restarted");
@@ -377,10 +381,10 @@ fn nobody_is_designated_unless_a_trusted_node_holds_the_first_block() {
     for beat in &mut network.beats[..4] {
         beat.oldest = Height(60);
     }
-    network.record(5).standing = Standing::Revoked;
+    network.record(5).approval = SeatApproval::Revoked;
     assert_eq!(network.round(&ALL), [], "only a stranger holds it");
     assert_eq!(network.warnings(), [missing(0, false)]);
-    network.record(5).standing = Standing::Approved;
+    network.record(5).approval = SeatApproval::Approved;
     network.beats[4].height = Height(0);
     assert_eq!(network.round(&ALL), [], "a new node holds no block");
     network.beats[4].height = Height(100);
@@ -410,7 +414,7 @@ fn a_full_copy_runs_and_its_data_stays_until_its_successor_has_every_block() {
         let serves = serving::serves_history(
             &state.kernel,
             &NodeId::numbered(5),
-            &state.kernel.verdicts(*now),
+            &state.kernel.liveness_verdicts(*now),
         );
         (serves, expiry::kept_shown(state, *now)[0].held_by.is_some())
     };
@@ -418,7 +422,7 @@ fn a_full_copy_runs_and_its_data_stays_until_its_successor_has_every_block() {
     network.history(2).full_copy = false;
     network.record(2).full_copy = false;
     network.record(5).full_copy = true;
-    network.record(5).leaving = Some(Leaving::Drain);
+    network.record(5).leaving = Some(DepartureKind::Drain);
     network.beats[2].oldest = Height(60);
     network.round(&ALL);
     assert_eq!(is_needed(&network), (true, true));
@@ -431,18 +435,22 @@ fn a_full_copy_runs_and_its_data_stays_until_its_successor_has_every_block() {
 fn a_drained_full_copy_runs_until_others_are_known_to_hold_its_blocks() {
     let mut network = Network::pruning();
     network.record(5).full_copy = true;
-    network.record(5).leaving = Some(Leaving::Drain);
+    network.record(5).leaving = Some(DepartureKind::Drain);
     let serves = |network: &Network| {
         let Network { state, now, .. } = network;
         serving::serves_history(
             &state.kernel,
             &NodeId::numbered(5),
-            &state.kernel.verdicts(*now),
+            &state.kernel.liveness_verdicts(*now),
         )
     };
     // As after a restart of the registry.
     for number in 1..=5 {
-        network.state.kernel.nodes.exited(&NodeId::numbered(number));
+        network
+            .state
+            .kernel
+            .nodes
+            .note_exit(&NodeId::numbered(number));
     }
     assert!(serves(&network), "nobody has reported");
     network.round(&[1, 5]);
@@ -487,7 +495,10 @@ fn a_sync_on_the_same_disk_is_no_growth_and_the_rate_is_stored() {
         "{warnings:?}"
     );
     let stored = network.stored.nodes[&first].growth.unwrap();
-    assert!(stored.disk.abs_diff(8_640_000_000) < 1_000, "{stored:?}");
+    assert!(
+        stored.disk_bytes_per_day.abs_diff(8_640_000_000) < 1_000,
+        "{stored:?}"
+    );
 }
 
 #[test]
@@ -496,15 +507,15 @@ fn the_volume_of_a_node_that_exited_on_a_full_disk_is_short() {
     for (number, code) in [(1, "disk_full"), (2, "no_port")] {
         let label = manage(&mut state, number);
         let fault = Notice::new(code, "cannot start");
-        let exit = Exit::Crash(Crash::StartFailed { fault });
+        let exit = InstanceExit::Crash(CrashCause::StartFailed { fault });
         state
             .kernel
             .fleet
-            .exited(&label, exit, Urgency::Validator, &mut output());
+            .note_exit(&label, exit, RestartUrgency::Validator, &mut output());
     }
-    let full = ShortVolume {
+    let full = VolumeToExpand {
         node: NodeId::numbered(1),
-        size: None,
+        size_bytes: None,
     };
     assert_eq!(volumes::short(&state.kernel, AT), [full]);
     beat(&mut state, AT, 1, 100);

@@ -11,7 +11,7 @@ use crate::{
         },
         state::KernelState,
     },
-    types::disks::ShortVolume,
+    types::disks::VolumeToExpand,
 };
 
 /// A volume that fills within this time is expanded early, before the warning about it is due.
@@ -21,28 +21,28 @@ const DISK_FULL: &str = "disk_full";
 
 /// Returns the volumes of managed nodes that are full, three quarters full, or half full and filling soon. Volumes never shrink,
 /// so a burst of load alone must not expand one.
-pub(crate) fn short(state: &KernelState, now: Now) -> Vec<ShortVolume> {
+pub(crate) fn short(state: &KernelState, now: Now) -> Vec<VolumeToExpand> {
     let short = |node: &Node| {
         let managed = state.fleet.managed_of(&node.record)?;
-        let Some((at, beat)) = &node.live.beat else {
+        let Some((at, beat)) = &node.volatile.last_heartbeat else {
             let fault = managed.backoff.refusal()?;
-            return (fault.code == DISK_FULL && managed.is_wanted()).then(|| ShortVolume {
+            return (fault.code == DISK_FULL && managed.should_run()).then(|| VolumeToExpand {
                 node: managed.record.label.clone(),
-                size: None,
+                size_bytes: None,
             });
         };
         let resources = beat.resources?;
-        let (used, size) = (disk::used(&resources), resources.disk_total_bytes);
+        let (used, size) = (disk::used_bytes(&resources), resources.disk_total_bytes);
         let fills_soon = node
-            .live
-            .disk
+            .volatile
+            .disk_trend
             .full_in()
             .is_some_and(|time| time < EXPAND_BELOW);
         let is_short = used > size / 4 * 3 || (used > size / 2 && fills_soon);
         let is_current = now.saturating_sub(*at) < state.rules.timings.unhealthy_after;
-        (is_short && is_current && managed.is_wanted()).then(|| ShortVolume {
+        (is_short && is_current && managed.should_run()).then(|| VolumeToExpand {
             node: managed.record.label.clone(),
-            size: Some(size),
+            size_bytes: Some(size),
         })
     };
     state.nodes.all().values().filter_map(short).collect()

@@ -16,8 +16,8 @@ use crate::{
     kernel::nodes::Node,
     mutant,
     types::{
-        policy::{Declaration, Policy},
-        text::names,
+        policy::{AlertPolicy, ConditionDeclaration},
+        text::join_labels,
     },
 };
 
@@ -63,25 +63,25 @@ pub enum HistoryWarning {
 
 impl HistoryWarning {
     /// Declares each warning as a condition.
-    pub fn declarations() -> Vec<Declaration> {
+    pub fn declarations() -> Vec<ConditionDeclaration> {
         let blocks = || BlockRanges::of(Height(1), Height(97_953));
         vec![
-            Policy::critical("AxolotlHistoryMissing")
-                .after(60)
-                .of(&Self::HistoryMissing {
+            AlertPolicy::critical("AxolotlHistoryMissing")
+                .with_delay_s(60)
+                .declare(&Self::HistoryMissing {
                     blocks: blocks(),
                     nodes: vec![NodeId::numbered(1)],
                     fault: None,
                     archived: BlockRanges::default(),
                     needs_full_node: false,
                 }),
-            Policy::INFO
+            AlertPolicy::INFO
                 .fails_check()
-                .of(&Self::HistoryRestoring { blocks: blocks() }),
-            Policy::warning("AxolotlHistoryMissing")
-                .after(60)
+                .declare(&Self::HistoryRestoring { blocks: blocks() }),
+            AlertPolicy::warning("AxolotlHistoryMissing")
+                .with_delay_s(60)
                 .fails_strict()
-                .of(&Self::HistoryCopiesLow {
+                .declare(&Self::HistoryCopiesLow {
                     blocks: blocks(),
                     wanted: 2,
                     nodes: vec![NodeId::numbered(5)],
@@ -109,7 +109,7 @@ impl fmt::Display for HistoryWarning {
                 }
                 f.write_str("; ")?;
                 if !nodes.is_empty() {
-                    write!(f, "start {} with its data, or ", names(nodes, " or "))?;
+                    write!(f, "start {} with its data, or ", join_labels(nodes, " or "))?;
                 }
                 if *needs_full_node {
                     f.write_str("add a node with HISTORY_BLOCKS=all, and ")?;
@@ -146,7 +146,7 @@ impl fmt::Display for HistoryWarning {
                 f,
                 "fewer than {wanted} running nodes hold {blocks}, and backfill makes no progress; check the log and the free \
                  disk space of {}",
-                names(nodes, ", ")
+                join_labels(nodes, ", ")
             ),
         }
     }
@@ -155,7 +155,7 @@ impl fmt::Display for HistoryWarning {
 /// Returns the warnings that hold now.
 pub(crate) fn warnings(cluster: &Cluster, now: Now) -> Vec<HistoryWarning> {
     let (state, own) = (&cluster.kernel, &cluster.restoration);
-    let census = Census::of(cluster, &state.verdicts(now), now);
+    let census = Census::of(cluster, &state.liveness_verdicts(now), now);
     let Some(census) = census.filter(|_| !state.fleet.is_shut_down() && !mutant!(HistoryUnwatched))
     else {
         return Vec::new();
@@ -246,7 +246,7 @@ fn to_start(cluster: &Cluster, census: &Census<'_>, blocks: &BlockRanges) -> Vec
             .instance
             .as_ref()
             .and_then(|instance| cluster.restoration.found_in(instance));
-        let reported = node.live.beat.as_ref().map(|(_, beat)| {
+        let reported = node.volatile.last_heartbeat.as_ref().map(|(_, beat)| {
             copies::claimed(state, beat).intersection(&BlockRanges::of(Height(0), beat.height))
         });
         let holds = found
@@ -255,7 +255,7 @@ fn to_start(cluster: &Cluster, census: &Census<'_>, blocks: &BlockRanges) -> Vec
             .map(|held| !held.intersection(blocks).is_empty());
         let may_help =
             was_trusted && !runs && !node.has_lost_data() && record.superseded_by.is_none();
-        let depth = Reverse(cluster.floor.depth_of(&record.public_key));
+        let depth = Reverse(cluster.history_floor.depth_of(&record.public_key));
         (may_help && holds != Some(false))
             .then(|| (holds.is_none(), depth, record.number, record.label.clone()))
     };

@@ -9,9 +9,9 @@ use axolotl_common::{
 
 use super::waits::Wait;
 use crate::types::{
-    logged::{AddedFor, FailureCause, LoggedEvent},
-    milestone::Opening,
-    reason::Stop,
+    logged::{FailureCause, LoggedEvent, LoggedSpawnReason},
+    milestone::BallotReason,
+    reason::DeliberateStop,
 };
 
 /// An event with its time in milliseconds since 1970.
@@ -45,7 +45,7 @@ pub(crate) enum Trigger {
 impl Trigger {
     /// Returns the trigger in an event, with the event as its cause.
     pub(crate) fn of(event: &Event) -> Option<(Self, Notice)> {
-        let trigger = match LoggedEvent::of(event)? {
+        let trigger = match LoggedEvent::parse(event)? {
             LoggedEvent::Faulty { node }
             | LoggedEvent::Failed {
                 node,
@@ -55,10 +55,12 @@ impl Trigger {
                 node,
                 why: FailureCause::Silent,
             } => Self::Silence(node),
-            LoggedEvent::Stopped { node, how } if how != Stop::Drained => Self::Failure(node),
+            LoggedEvent::Stopped { node, how } if how != DeliberateStop::Drained => {
+                Self::Failure(node)
+            }
             LoggedEvent::Replacement { node } => Self::GivenUp(node),
             LoggedEvent::BallotOpened {
-                why: Opening::QuorumLost,
+                why: BallotReason::QuorumLost,
             } => Self::QuorumLost,
             _ => return None,
         };
@@ -101,7 +103,7 @@ pub(super) enum Fact {
 
 /// Returns the epoch that came into force with an event.
 pub(crate) fn epoch_of(event: &Event) -> Option<Epoch> {
-    match LoggedEvent::of(event)? {
+    match LoggedEvent::parse(event)? {
         LoggedEvent::EpochInForce { epoch, .. } => Some(epoch),
         _ => None,
     }
@@ -110,14 +112,16 @@ pub(crate) fn epoch_of(event: &Event) -> Option<Epoch> {
 impl Fact {
     pub(super) fn of(event: &Event) -> Option<Self> {
         let reached = |node, stage| Self::Reached { node, stage };
-        Some(match LoggedEvent::of(event)? {
+        Some(match LoggedEvent::parse(event)? {
             LoggedEvent::IncidentDetected { node, cause } => Self::Detected { node, cause },
             LoggedEvent::Spawned { node } => reached(node, IncidentStage::Started),
             LoggedEvent::CaughtUp { node } => reached(node, IncidentStage::Synced),
             LoggedEvent::StartedVoting { node } => reached(node, IncidentStage::Voting),
             LoggedEvent::NodeAdded {
                 node,
-                why: AddedFor::Failed { node: replaces } | AddedFor::Leaving { node: replaces },
+                why:
+                    LoggedSpawnReason::Failed { node: replaces }
+                    | LoggedSpawnReason::Leaving { node: replaces },
             } => Self::Added { node, replaces },
             LoggedEvent::GenesisFormed { validators }
             | LoggedEvent::EpochInForce { validators, .. } => Self::Epoch { validators },

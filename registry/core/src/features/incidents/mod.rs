@@ -26,7 +26,7 @@ use axolotl_common::{
 };
 
 use self::fact::{Dated, Fact};
-use crate::types::{cluster_event::ClusterEvent, effect::Count};
+use crate::types::{cluster_event::ClusterEvent, effect::MetricEvent};
 
 pub(crate) use self::{
     fact::{Trigger, epoch_of},
@@ -93,7 +93,7 @@ impl Incidents {
     }
 
     /// Handles an event. Returns the replacements and recoveries that it completes, for metrics.
-    pub(crate) fn follow(&mut self, event: &Event) -> Vec<Count> {
+    pub(crate) fn follow(&mut self, event: &Event) -> Vec<MetricEvent> {
         let Some((fact, event)) = Fact::of(event).zip(Dated::new(event)) else {
             return Vec::new();
         };
@@ -181,7 +181,7 @@ impl Incidents {
         self.timelines.make_contiguous().sort_by_key(Timeline::id);
     }
 
-    fn seated(&mut self, validators: BTreeSet<NodeId>, event: Dated<'_>) -> Vec<Count> {
+    fn seated(&mut self, validators: BTreeSet<NodeId>, event: Dated<'_>) -> Vec<MetricEvent> {
         let before = std::mem::replace(&mut self.validators, validators);
         let gone: Vec<NodeId> = before.difference(&self.validators).cloned().collect();
         let new: Vec<NodeId> = self.validators.difference(&before).cloned().collect();
@@ -192,8 +192,10 @@ impl Incidents {
         let replaced = self
             .open_ones()
             .flat_map(|one| one.seated(&gone, &new, event));
-        let replaced = replaced.map(Count::Replacement);
-        replaced.chain(recovery.map(Count::Recovery)).collect()
+        let replaced = replaced.map(MetricEvent::Replacement);
+        replaced
+            .chain(recovery.map(MetricEvent::Recovery))
+            .collect()
     }
 
     /// Returns the nodes whose next step the registry has to look out for, each with that step. Other steps have events anyway.

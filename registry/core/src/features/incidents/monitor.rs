@@ -19,14 +19,14 @@ use crate::{
     Now,
     features::incidents,
     kernel::{
-        nodes::{Node, liveness::Verdicts},
+        nodes::{Node, liveness::LivenessVerdicts},
         observe::seats,
         planner::observed::ValidatorCondition,
         state::KernelState,
     },
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, Moment, Output},
+        effect::{Effect, Moment, TurnOutput},
     },
 };
 
@@ -72,7 +72,7 @@ impl Monitor {
     pub(crate) fn heard(&mut self, state: &KernelState, key: &PublicKey, at: Moment) {
         let node = state.nodes.by_key(key);
         let node = node.filter(|node| member_of(state, node).is_some());
-        if let Some((_, beat)) = node.and_then(|node| node.live.beat.as_ref()) {
+        if let Some((_, beat)) = node.and_then(|node| node.volatile.last_heartbeat.as_ref()) {
             self.waits.record(at.wall_ms, beat);
             for meter in self.meters.values_mut() {
                 meter.update(&self.waits, &beat.node_id);
@@ -81,7 +81,12 @@ impl Monitor {
     }
 
     /// Follows the events of a turn, adds those that only incidents need, and takes a sample if one is due.
-    pub(crate) fn review(&mut self, state: &KernelState, verdicts: &Verdicts, out: &mut Output) {
+    pub(crate) fn review(
+        &mut self,
+        state: &KernelState,
+        verdicts: &LivenessVerdicts,
+        out: &mut TurnOutput,
+    ) {
         let at = out.at;
         let triggers: Vec<_> = out.events().filter_map(Trigger::of).collect();
         let mut followed = self.follow(out, 0);
@@ -126,7 +131,7 @@ impl Monitor {
     }
 
     /// Announces the epoch in force if the log lacks it: events become durable later than epochs, and a crash can lose them.
-    fn repeat_lost_epoch(&self, state: &KernelState, out: &mut Output) {
+    fn repeat_lost_epoch(&self, state: &KernelState, out: &mut TurnOutput) {
         let Some(set) = state.membership.chain().map(|chain| &chain.validators) else {
             return;
         };
@@ -141,19 +146,19 @@ impl Monitor {
     }
 
     /// Passes on the events of this turn, except for the first `skipped`. Returns the number of all.
-    fn follow(&mut self, out: &mut Output, skipped: usize) -> usize {
+    fn follow(&mut self, out: &mut TurnOutput, skipped: usize) -> usize {
         let events = out.events().skip(skipped);
         let completed: Vec<_> = events
             .flat_map(|event| self.incidents.follow(event))
             .collect();
         for count in completed {
-            out.push(Effect::Count(count));
+            out.push(Effect::RecordMetric(count));
         }
         out.events().count()
     }
 
     /// Starts a meter for each new incident, and reports the result once the witnesses have covered its end.
-    fn measure(&mut self, state: &KernelState, out: &mut Output) {
+    fn measure(&mut self, state: &KernelState, out: &mut TurnOutput) {
         let at = out.at;
         let timeout = state.rules.timings.unhealthy_after.as_millis() as u64;
         let mut before = std::mem::take(&mut self.meters);
@@ -182,7 +187,7 @@ impl Monitor {
         }
     }
 
-    fn sample(&mut self, state: &KernelState, verdicts: &Verdicts, at: Moment) {
+    fn sample(&mut self, state: &KernelState, verdicts: &LivenessVerdicts, at: Moment) {
         // Validators report one stall at different times. Periods overlap, so that one of them has all these reports.
         let overlap = state.rules.timings.heartbeat_interval.as_millis() as u64;
         let since = std::mem::replace(&mut self.sampled_ms, at.wall_ms).saturating_sub(overlap);
@@ -226,16 +231,20 @@ impl Monitor {
 }
 
 /// Returns the heartbeats of the nodes that report now. Strangers are left out: they could crowd out the others.
-fn readings<'a>(state: &'a KernelState, verdicts: &Verdicts, now: Now) -> Vec<NodeReading<'a>> {
+fn readings<'a>(
+    state: &'a KernelState,
+    verdicts: &LivenessVerdicts,
+    now: Now,
+) -> Vec<NodeReading<'a>> {
     let max_age = 2 * state.rules.timings.heartbeat_interval;
     let reading = |node: &'a Node| {
-        let (at, beat) = node.live.beat.as_ref()?;
-        let is_fresh = now.saturating_sub(*at) < max_age || state.rules.is_news(*at, now);
+        let (at, beat) = node.volatile.last_heartbeat.as_ref()?;
+        let is_fresh = now.saturating_sub(*at) < max_age || state.rules.is_recent(*at, now);
         (is_fresh && state.is_trusted(&node.record)).then(|| NodeReading {
             beat,
             at: *at,
             is_validator: member_of(state, node).is_some(),
-            votes: condition(state, verdicts, node, now).is_some_and(|is| is.votes()),
+            votes: condition(state, verdicts, node, now).is_some_and(|is| is.is_voting()),
         })
     };
     state.nodes.all().values().filter_map(reading).collect()
@@ -248,15 +257,15 @@ fn is_excused(state: &KernelState, label: &NodeId, now: Now) -> bool {
     let instance = nodes
         .get(label)
         .and_then(|node| node.record.instance.as_ref());
-    let until = instance.and_then(|instance| state.feature_requests.excused_until(instance));
+    let until = instance.and_then(|instance| state.feature_requests.restart_grace_until(instance));
     let others = nodes.values().filter(|node| node.record.label != *label);
     let mut others = others
         .filter(|node| member_of(state, node).is_some())
         .peekable();
     let is_heard = |node: &Node| {
-        node.live
-            .heard
-            .is_some_and(|at| state.rules.is_news(at, now))
+        node.volatile
+            .last_seen_at
+            .is_some_and(|at| state.rules.is_recent(at, now))
     };
     let is_isolated = others.peek().is_some() && !others.any(is_heard);
     is_isolated || until.is_some_and(|until| now < until)
@@ -283,11 +292,11 @@ fn validators_before(state: &KernelState, events: &[Event]) -> BTreeSet<NodeId> 
 fn onset_ms(state: &KernelState, timeline: &Timeline, at: Moment) -> u64 {
     let last_sign = |node: &Node| {
         let silence = state.conduct.silences().get(&node.record.public_key);
-        let without_votes = silence.map(|silence| at.now.saturating_sub(silence.last_vote));
+        let without_votes = silence.map(|silence| at.now.saturating_sub(silence.last_vote_at));
         let without_votes = without_votes.unwrap_or_default().as_millis() as u64;
         let last_vote = at.wall_ms.saturating_sub(without_votes);
-        node.live
-            .heard_ms
+        node.volatile
+            .last_seen_wall_ms
             .max(node.record.registered_ms)
             .min(last_vote)
     };
@@ -306,22 +315,22 @@ fn member_of<'a>(state: &'a KernelState, node: &Node) -> Option<&'a Member> {
 /// Returns the condition of a validator, as the planner sees it.
 fn condition(
     state: &KernelState,
-    verdicts: &Verdicts,
+    verdicts: &LivenessVerdicts,
     node: &Node,
     now: Now,
 ) -> Option<ValidatorCondition> {
     let member = member_of(state, node)?;
-    Some(seats::seat(state, member, verdicts, None, now).condition)
+    Some(seats::observe_seat(state, member, verdicts, None, now).condition)
 }
 
-fn is_synced(state: &KernelState, verdicts: &Verdicts, label: &NodeId) -> bool {
+fn is_synced(state: &KernelState, verdicts: &LivenessVerdicts, label: &NodeId) -> bool {
     let (node, verdict) = (state.nodes.all().get(label), verdicts.get(label));
-    node.is_some_and(|node| node.live.caught_up_since.is_some())
+    node.is_some_and(|node| node.volatile.caught_up_since.is_some())
         && verdict.is_some_and(|verdict| verdict.state == NodeState::Healthy)
 }
 
 /// Whether a validator has caught up and votes, and is not about to be replaced.
-fn is_healed(state: &KernelState, verdicts: &Verdicts, label: &NodeId, now: Now) -> bool {
+fn is_healed(state: &KernelState, verdicts: &LivenessVerdicts, label: &NodeId, now: Now) -> bool {
     let node = state.nodes.all().get(label);
     let node = node.filter(|_| is_synced(state, verdicts, label));
     node.and_then(|node| condition(state, verdicts, node, now)) == Some(ValidatorCondition::Live)

@@ -11,11 +11,11 @@ use super::{timeline::MAX_STEPS, *};
 use crate::{
     Now,
     types::{
-        effect::{Moment, Output},
-        instance::Crash,
-        milestone::{Milestone, Opening, Staging},
-        plan::{Need, Waiting},
-        reason::{Reason, Stop},
+        effect::{Moment, TurnOutput},
+        instance::CrashCause,
+        milestone::{BallotReason, RecoveryMilestone, StagingProgress},
+        plan::{PlanWaitReason, SpawnReason},
+        reason::{DeliberateStop, NodeStateReason},
     },
 };
 
@@ -26,19 +26,19 @@ fn node(number: u64) -> NodeId {
 fn exited(number: u64) -> ClusterEvent {
     ClusterEvent::Exited {
         node: node(number),
-        how: Crash::Signal { signal: 9 },
+        how: CrashCause::Signal { signal: 9 },
         wait_ms: 250,
         crashes: 1,
     }
 }
 
-fn failed(number: u64, why: Reason) -> ClusterEvent {
+fn failed(number: u64, why: NodeStateReason) -> ClusterEvent {
     let node = node(number);
     ClusterEvent::Failed { node, why }
 }
 
 fn silent(number: u64) -> ClusterEvent {
-    failed(number, Reason::Silent { seconds: Some(15) })
+    failed(number, NodeStateReason::Silent { seconds: Some(15) })
 }
 
 fn restarted(number: u64) -> ClusterEvent {
@@ -52,9 +52,9 @@ fn spawned(number: u64) -> ClusterEvent {
 }
 
 fn added(number: u64, replaces: u64) -> ClusterEvent {
-    let why = Need::Failed {
+    let why = SpawnReason::Failed {
         node: node(replaces),
-        why: Reason::CrashLoop,
+        why: NodeStateReason::CrashLoop,
     };
     let node = node(number);
     ClusterEvent::NodeAdded { node, why }
@@ -76,10 +76,10 @@ fn epoch(validators: &[u64]) -> ClusterEvent {
     }
 }
 
-fn ballot(why: Opening) -> ClusterEvent {
+fn ballot(why: BallotReason) -> ClusterEvent {
     let id = StartId([1; 16]);
     let start = RegistryStart { counter: 1, id };
-    ClusterEvent::Recovery(Milestone::BallotOpened {
+    ClusterEvent::Recovery(RecoveryMilestone::BallotOpened {
         ballot: Ballot { start, attempt: 1 },
         epoch: Epoch(0),
         why,
@@ -87,7 +87,7 @@ fn ballot(why: Opening) -> ClusterEvent {
 }
 
 fn signed() -> ClusterEvent {
-    ClusterEvent::Recovery(Milestone::RecordSigned(Staging {
+    ClusterEvent::Recovery(RecoveryMilestone::RecordSigned(StagingProgress {
         epoch: Epoch(1),
         new_validators: 4,
         new_staged: 4,
@@ -101,7 +101,7 @@ fn signed() -> ClusterEvent {
 struct Log {
     incidents: Incidents,
     second: u64,
-    counts: Vec<Count>,
+    counts: Vec<MetricEvent>,
     /// Earlier releases do not emit `incident_detected`.
     detects: bool,
 }
@@ -122,7 +122,7 @@ impl Log {
         for occurrence in occurrences {
             self.second += 1;
             let (now, wall_ms) = (Now::ZERO, 1_000 * self.second);
-            let mut out = Output::new(Moment { now, wall_ms }, 2 * self.second);
+            let mut out = TurnOutput::new(Moment { now, wall_ms }, 2 * self.second);
             out.event(&occurrence);
             let event = out.events().next().unwrap().clone();
             self.counts.extend(self.incidents.follow(&event));
@@ -157,15 +157,15 @@ fn steps(incident: &Incident) -> Vec<(IncidentStage, u64)> {
 
 #[test]
 fn each_way_of_healing_is_one_incident() {
-    let how = Crash::Unseen;
-    let crashed = failed(3, Reason::Exited { how, crashes: 1 });
-    let unfit = Waiting::Replacement {
+    let how = CrashCause::ExitStatusUnknown;
+    let crashed = failed(3, NodeStateReason::Exited { how, crashes: 1 });
+    let unfit = PlanWaitReason::Replacement {
         node: node(3),
-        why: Reason::DataLost,
+        why: NodeStateReason::DataLost,
     };
     let stopped = ClusterEvent::Stopped {
         node: node(3),
-        how: Stop::ByHand,
+        how: DeliberateStop::ByHand,
     };
     let table = [
         (
@@ -225,17 +225,17 @@ fn each_way_of_healing_is_one_incident() {
 fn planned_work_and_other_nodes_open_none() {
     let drained = ClusterEvent::Stopped {
         node: node(2),
-        how: Stop::Drained,
+        how: DeliberateStop::Drained,
     };
     let log = Log::of([
-        failed(1, Reason::StoppedByRegistry),
-        failed(1, Reason::Restarting),
+        failed(1, NodeStateReason::StoppedByRegistry),
+        failed(1, NodeStateReason::Restarting),
         restarted(1),
         drained,
         epoch(&[1, 5, 3, 4]),
         exited(2),
         silent(9),
-        ballot(Opening::QuorumReturning),
+        ballot(BallotReason::QuorumReturning),
     ]);
     assert_eq!((log.shown(), log.counts), (vec![], vec![]));
 }
@@ -275,11 +275,11 @@ fn a_recovery_merges_the_failures_that_cost_the_quorum() {
     let mut log = Log::of([exited(3), silent(4), spawned(5)]);
     assert_eq!(log.shown().len(), 2);
     log.extend([
-        ballot(Opening::QuorumLost),
+        ballot(BallotReason::QuorumLost),
         spawned(6),
         synced(5),
         synced(6),
-        ballot(Opening::StagingStuck),
+        ballot(BallotReason::StagingStuck),
         signed(),
         epoch(&[1, 2, 5, 6]),
         voting(5),
@@ -303,9 +303,9 @@ fn a_recovery_merges_the_failures_that_cost_the_quorum() {
     assert_eq!(steps(&incident), expected);
     let seconds = Duration::from_secs;
     let counts = [
-        Count::Replacement(seconds(9)),
-        Count::Replacement(seconds(8)),
-        Count::Recovery(seconds(6)),
+        MetricEvent::Replacement(seconds(9)),
+        MetricEvent::Replacement(seconds(8)),
+        MetricEvent::Recovery(seconds(6)),
     ];
     assert_eq!(log.counts, counts);
 }
@@ -319,12 +319,12 @@ fn a_quorum_that_returns_is_no_recovery() {
         nodes: 4,
     };
     for end in [
-        ClusterEvent::Recovery(Milestone::QuorumReturned),
-        ClusterEvent::Recovery(Milestone::GivenUp { unsealed, quorum }),
-        ClusterEvent::Recovery(Milestone::TakenOver { sealed: false }),
+        ClusterEvent::Recovery(RecoveryMilestone::QuorumReturned),
+        ClusterEvent::Recovery(RecoveryMilestone::GivenUp { unsealed, quorum }),
+        ClusterEvent::Recovery(RecoveryMilestone::TakenOver { sealed: false }),
         registry_restarted,
     ] {
-        let mut log = Log::of([silent(3), ballot(Opening::QuorumLost), silent(4)]);
+        let mut log = Log::of([silent(3), ballot(BallotReason::QuorumLost), silent(4)]);
         log.extend([voting(3), voting(4)]);
         assert_eq!(log.only().resolution, None);
         log.extend([end, epoch(&[1, 2, 3, 4, 5])]);
@@ -373,7 +373,7 @@ fn the_log_of_an_earlier_release_has_none() {
         exited(3),
         restarted(3),
         silent(4),
-        ballot(Opening::QuorumLost),
+        ballot(BallotReason::QuorumLost),
         spawned(5),
     ]);
     log.extend([signed(), epoch(&[1, 2, 3, 5])]);

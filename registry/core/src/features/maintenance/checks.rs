@@ -24,8 +24,8 @@ use crate::{
         upgrades::rollout,
     },
     kernel::{
-        nodes::{Node, liveness::Verdicts},
-        observe::{candidates, cordon::excused, snapshot},
+        nodes::{Node, liveness::LivenessVerdicts},
+        observe::{candidates, cordon::excused_nodes, snapshot},
         planner::{
             cordon::shortfall,
             observed::{CandidateStage, Seat},
@@ -34,7 +34,7 @@ use crate::{
         state::KernelState,
     },
     mutant,
-    types::replicas::{ControlPlane, MemberHealth, StoreMember},
+    types::replicas::{ControlPlane, EtcdMember, EtcdMemberHealth},
 };
 
 /// Everything that the checks read, at one moment.
@@ -42,7 +42,7 @@ pub(crate) struct ZoneCheck<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) deployment: Deployment<'a>,
     pub(crate) control: &'a ControlPlane,
-    pub(crate) verdicts: Verdicts,
+    pub(crate) verdicts: LivenessVerdicts,
     pub(crate) now: Now,
 }
 
@@ -56,9 +56,9 @@ pub(crate) fn store_members<'a>(
     state: &KernelState,
     control: &'a ControlPlane,
     zone: &Zone,
-) -> Vec<&'a StoreMember> {
-    let placed = |place: Option<&Zone>| -> Vec<&'a StoreMember> {
-        let voters = control.store.iter().filter(|member| member.votes);
+) -> Vec<&'a EtcdMember> {
+    let placed = |place: Option<&Zone>| -> Vec<&'a EtcdMember> {
+        let voters = control.etcd_members.iter().filter(|member| member.is_voter);
         voters
             .filter(|member| zone_at(state, &member.url).as_ref() == place)
             .collect()
@@ -211,7 +211,7 @@ impl ZoneCheck<'_> {
             .seats
             .iter()
             .filter(|seat| !seat.is_in(zone) && !seat.condition.is_lost());
-        let (voting, quorum) = (left.count() + moves, observed.quorum_now());
+        let (voting, quorum) = (left.count() + moves, observed.current_quorum());
         if voting < quorum {
             return Err(blocked(&MaintenanceWait::VotersMissing { voting, quorum }));
         }
@@ -224,16 +224,21 @@ impl ZoneCheck<'_> {
             return Ok(());
         }
         let is_inside = |url: &str| zone_at(&cluster.kernel, url).as_ref() == Some(zone);
-        let is_up = |member: &StoreMember| member.votes && member.health == MemberHealth::Up;
+        let is_up = |member: &EtcdMember| member.is_voter && member.health == EtcdMemberHealth::Up;
         let suspects = store_members(&cluster.kernel, control, zone);
         let mut lost = suspects.iter().filter(|member| is_up(member)).count();
         if !suspects.iter().any(|member| is_inside(&member.url)) {
             // One of the members of unknown place is assumed to go with the zone, unless it has gone already.
-            let is_off = excused(&cluster.kernel).next().is_some()
-                && excused(&cluster.kernel).all(|node| !self.is_heard(node));
+            let is_off = excused_nodes(&cluster.kernel).next().is_some()
+                && excused_nodes(&cluster.kernel).all(|node| !self.is_heard(node));
             lost = lost.min(usize::from(!is_off));
         }
-        let left = control.store.iter().filter(|member| is_up(member)).count() - lost;
+        let left = control
+            .etcd_members
+            .iter()
+            .filter(|member| is_up(member))
+            .count()
+            - lost;
         let needed = self.deployment.store.needed;
         if left < needed {
             return Err(MaintenanceRefusal::StoreNeedsZone { left, needed });
@@ -250,7 +255,7 @@ impl ZoneCheck<'_> {
             .deployment
             .permits
             .lasting_refusal(Operation::ChangeValidators);
-        let recovers = self.deployment.observed.recovering.is_some();
+        let recovers = self.deployment.observed.recovery.is_some();
         lasting
             .cloned()
             .or(recovers.then_some(Inhibitor::Recovering))
@@ -266,14 +271,14 @@ impl ZoneCheck<'_> {
         };
         self.now < cluster.kernel.rules.timings.unhealthy_after
             && (self.inhibitor().is_some()
-                || (!control.replicas.is_empty() && control.store.is_empty())
+                || (!control.replicas.is_empty() && control.etcd_members.is_empty())
                 || cluster.kernel.nodes.all().values().any(is_unheard))
     }
 
     /// Returns the record that may change the validators at any moment.
     fn pending_epoch(&self) -> Option<MaintenanceWait> {
         let observed = &self.deployment.observed;
-        let pending = observed.pending.as_ref()?;
+        let pending = observed.pending_change.as_ref()?;
         let is_same = observed
             .seats
             .iter()
@@ -289,9 +294,11 @@ impl ZoneCheck<'_> {
         let observed = &self.deployment.observed;
         let voters = observed.seats.iter().filter(|seat| {
             let node = self.cluster.kernel.nodes.by_key(&seat.member.public_key);
-            counts(seat) && seat.condition.votes() && node.is_some_and(|node| self.is_current(node))
+            counts(seat)
+                && seat.condition.is_voting()
+                && node.is_some_and(|node| self.is_current(node))
         });
-        let (voting, quorum) = (voters.count(), observed.quorum_now());
+        let (voting, quorum) = (voters.count(), observed.current_quorum());
         (voting < quorum).then_some(MaintenanceWait::VotersMissing { voting, quorum })
     }
 
@@ -300,8 +307,8 @@ impl ZoneCheck<'_> {
         // A new term has not listed its replicas yet. After that, none means that the store has left etcd.
         let is_young = self.now < self.cluster.kernel.rules.timings.unhealthy_after;
         let uses_etcd = !control.replicas.is_empty() || (reservation.replicas > 0 && is_young);
-        let is_probed =
-            !control.store.is_empty() && self.cluster.maintenance.is_fresh(control.probed_at);
+        let is_probed = !control.etcd_members.is_empty()
+            && self.cluster.maintenance.is_fresh(control.probed_at);
         (uses_etcd && !is_probed).then_some(MaintenanceWait::StoreUnprobed)
     }
 
@@ -322,9 +329,9 @@ impl ZoneCheck<'_> {
     }
 
     fn is_heard(&self, node: &Node) -> bool {
-        node.live
-            .heard
-            .is_some_and(|at| self.cluster.kernel.rules.is_news(at, self.now))
+        node.volatile
+            .last_seen_at
+            .is_some_and(|at| self.cluster.kernel.rules.is_recent(at, self.now))
     }
 
     /// Whether a node has reported since the request that it is at the head, in the epoch in force.
@@ -336,10 +343,14 @@ impl ZoneCheck<'_> {
             .chain()
             .map(|chain| chain.validators.epoch());
         self.is_heard(node)
-            && node.live.caught_up_since.is_some()
-            && node.live.beat.as_ref().is_some_and(|(at, beat)| {
-                self.cluster.maintenance.is_fresh(*at) && Some(beat.epoch) == epoch
-            })
+            && node.volatile.caught_up_since.is_some()
+            && node
+                .volatile
+                .last_heartbeat
+                .as_ref()
+                .is_some_and(|(at, beat)| {
+                    self.cluster.maintenance.is_fresh(*at) && Some(beat.epoch) == epoch
+                })
     }
 
     /// Whether a node votes, or could take a seat at once.
@@ -347,7 +358,7 @@ impl ZoneCheck<'_> {
         let mut seats = self.deployment.observed.seats.iter();
         self.is_current(node)
             && match seats.find(|seat| seat.member.public_key == node.record.public_key) {
-                Some(seat) => seat.condition.votes(),
+                Some(seat) => seat.condition.is_voting(),
                 None => candidates::stage(node, self.health(node)) == CandidateStage::Ready,
             }
     }

@@ -8,29 +8,36 @@ use axolotl_common::{Member, Zone};
 
 use crate::{
     kernel::planner::{
-        View,
-        observed::{Candidate, CandidateStage, Observed, Seat},
+        PlanContext, members_after_swap,
+        observed::{Candidate, CandidateStage, ObservedCluster, Seat},
         permits::Operation,
-        propose, ready_member, swapped,
+        propose, ready_member,
     },
     types::{
         plan::{Plan, SeatChange},
-        reason::Reason,
+        reason::NodeStateReason,
     },
 };
 
 /// Whether only an archive may take this seat: without it, a managed node is removed in the end.
-fn needs_archive(observed: &Observed, seat: &Seat) -> bool {
-    seat.instance.is_some() && observed.archives.contains(&seat.member.node_id)
+fn needs_archive(observed: &ObservedCluster, seat: &Seat) -> bool {
+    seat.instance.is_some() && observed.archive_nodes.contains(&seat.member.node_id)
 }
 
 /// Returns the seats of a zone in the order in which they leave, each with a spare elsewhere if one is left. The leader leaves
 /// before followers, so that switching the zone off costs no round.
-fn successors<'a>(observed: &'a Observed, zone: &Zone) -> Vec<(&'a Seat, Option<&'a Candidate>)> {
+fn successors<'a>(
+    observed: &'a ObservedCluster,
+    zone: &Zone,
+) -> Vec<(&'a Seat, Option<&'a Candidate>)> {
     let is_usable = |spare: &&Candidate| {
         let is_stuck = matches!(
             spare.stage,
-            CandidateStage::Coming(Reason::CrashLoop | Reason::OtherProtocol | Reason::Unheard)
+            CandidateStage::NotReady(
+                NodeStateReason::CrashLoop
+                    | NodeStateReason::OtherProtocol
+                    | NodeStateReason::HeartbeatOverdue
+            )
         );
         !is_stuck && spare.zone.as_ref() != Some(zone)
     };
@@ -40,12 +47,18 @@ fn successors<'a>(observed: &'a Observed, zone: &Zone) -> Vec<(&'a Seat, Option<
         .iter()
         .filter(|seat| seat.is_in(zone))
         .collect();
-    seats.sort_by_key(|seat| (seat.condition.votes(), !seat.leads, Reverse(seat.number)));
+    seats.sort_by_key(|seat| {
+        (
+            seat.condition.is_voting(),
+            !seat.is_leader,
+            Reverse(seat.number),
+        )
+    });
     let mut pairs = Vec::new();
     for seat in seats {
         let found = spares.iter().position(|spare| {
             observed.may_take(spare, seat)
-                && (!needs_archive(observed, seat) || observed.archives.contains(&spare.label))
+                && (!needs_archive(observed, seat) || observed.archive_nodes.contains(&spare.label))
         });
         pairs.push((seat, found.map(|place| spares.remove(place))));
     }
@@ -53,7 +66,7 @@ fn successors<'a>(observed: &'a Observed, zone: &Zone) -> Vec<(&'a Seat, Option<
 }
 
 /// Returns how many seats could leave a zone, if the runtime can add so many nodes elsewhere.
-pub(crate) fn movable(observed: &Observed, zone: &Zone, additions: usize) -> usize {
+pub(crate) fn movable(observed: &ObservedCluster, zone: &Zone, additions: usize) -> usize {
     let pairs = successors(observed, zone);
     let served = pairs.iter().filter(|(_, spare)| spare.is_some()).count();
     let open = pairs
@@ -63,25 +76,26 @@ pub(crate) fn movable(observed: &Observed, zone: &Zone, additions: usize) -> usi
 }
 
 /// Returns the next seat that leaves the reserved zone, with the spare that is ready for it.
-pub(crate) fn next_move(observed: &Observed) -> Option<(&Seat, &Member)> {
+pub(crate) fn next_move(observed: &ObservedCluster) -> Option<(&Seat, &Member)> {
     let cordon = observed.cordon.as_ref().filter(|cordon| {
-        cordon.drains && observed.recovering.is_none() && !observed.awaits_approval()
+        cordon.moves_seats_out && observed.recovery.is_none() && !observed.awaits_approval()
     })?;
     let mut pairs = successors(observed, &cordon.zone).into_iter();
     pairs.find_map(|(seat, spare)| Some((seat, ready_member(spare?)?)))
 }
 
 /// Plans that move. Every other change comes first.
-pub(crate) fn evacuate(view: View<'_>, plan: &mut Plan) {
+pub(crate) fn evacuate(view: PlanContext<'_>, plan: &mut Plan) {
     let observed = view.observed;
 
-    let is_busy = observed.pending.is_some() || view.is_restarting() || plan.proposes();
+    let is_busy =
+        observed.pending_change.is_some() || view.has_planned_restart() || plan.proposes_record();
     if let Some((seat, newcomer)) = next_move(observed)
         && !is_busy
-        && view.may(Operation::ChangeValidators, plan)
+        && view.check_permit(Operation::ChangeValidators, plan)
     {
         let (node, by) = (seat.member.node_id.clone(), newcomer.node_id.clone());
-        let members = swapped(observed, seat, newcomer);
+        let members = members_after_swap(observed, seat, newcomer);
         propose(observed, members, SeatChange::Evacuated { node, by }, plan);
     }
 }

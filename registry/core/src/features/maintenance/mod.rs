@@ -8,7 +8,7 @@
 //! | `evacuation` | which seat moves to which spare |
 //! | `view` | the status, and the warnings that a maintenance explains |
 //!
-//! `Operator::maintain` takes the requests, and `ReconcilerInputs::plan` advances the stage.
+//! `OperatorHandler::apply_maintenance` takes the requests, and `ReconcilerInputs::plan` advances the stage.
 //! `scaling::spares` starts the spares.
 //!
 //! The kernel sees only a cordon (`Maintenance::cordon_request`). `kernel::observe::cordon` excuses the zone's nodes unless the quorum needs their
@@ -28,8 +28,8 @@ use crate::{
     kernel::feature_requests::CordonRequest,
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, Output},
-        stored::Write,
+        effect::{Effect, TurnOutput},
+        stored::StoreWrite,
     },
 };
 
@@ -65,7 +65,7 @@ impl Maintenance {
         self.in_force().map(|one| CordonRequest {
             zone: one.zone.clone(),
             nodes: one.nodes.clone(),
-            drains: one.stage == ReservationStage::Held,
+            moves_seats: one.stage == ReservationStage::Held,
         })
     }
 
@@ -87,19 +87,19 @@ impl Maintenance {
     }
 
     /// Stores an operator's request. Earlier reports no longer count.
-    pub(crate) fn request(&mut self, reservation: Reservation, out: &mut Output) {
+    pub(crate) fn request(&mut self, reservation: Reservation, out: &mut TurnOutput) {
         self.requested_at = out.at.now;
         self.put(Some(reservation), out);
     }
 
-    pub(crate) fn put(&mut self, reservation: Option<Reservation>, out: &mut Output) {
-        out.persist(Write::Maintenance(reservation.clone()));
+    pub(crate) fn put(&mut self, reservation: Option<Reservation>, out: &mut TurnOutput) {
+        out.persist(StoreWrite::Maintenance(reservation.clone()));
         out.push(Effect::Replan);
         self.reservation = reservation;
     }
 
     /// Lets the reservation expire if its time has come.
-    pub(crate) fn expire(&mut self, out: &mut Output) {
+    pub(crate) fn expire(&mut self, out: &mut TurnOutput) {
         let due = self
             .reservation()
             .filter(|one| !one.expired && out.at.wall_ms >= one.until_ms);

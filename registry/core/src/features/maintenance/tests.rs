@@ -17,11 +17,11 @@ use crate::{
     },
     types::{
         call::CallError,
-        node::Leaving,
-        plan::{Action, Waiting},
-        replicas::{ControlPlane, MemberHealth, StoreMember},
-        rights::Standing,
-        rules::Rules,
+        node::DepartureKind,
+        plan::{PlanAction, PlanWaitReason},
+        replicas::{ControlPlane, EtcdMember, EtcdMemberHealth},
+        rights::SeatApproval,
+        rules::ClusterRules,
     },
 };
 
@@ -30,9 +30,9 @@ const USUAL: [u8; 6] = [1, 1, 2, 3, 2, 3];
 const HOUR_S: u64 = 3_600;
 
 fn site<'a>(disk: &'a mut Disk, machines: &[u8]) -> Site<'a> {
-    let rules = Rules {
+    let rules = ClusterRules {
         spare_nodes: machines.len() - 4,
-        ..Rules::for_validators(4)
+        ..ClusterRules::for_validators(4)
     };
     Site::start(disk, rules, machines)
 }
@@ -72,7 +72,7 @@ fn settle(site: &mut Site<'_>) -> Vec<&'static str> {
     for _ in 0..6 {
         site.pass(5);
         for action in site.input(|core, at| core.reconciler().plan(at)).actions {
-            if let Action::Propose { members, why } = action {
+            if let PlanAction::Propose { members, why } = action {
                 changes.push(why.code());
                 site.input(|core, at| core.reconciler().propose_members(at, members, why));
                 site.epoch += 1;
@@ -110,7 +110,7 @@ fn probe(site: &mut Site<'_>, prefix: &str, down: &[u8]) {
     for machine in 1..=3u8 {
         let url = format!("https://{prefix}{machine}:9443");
         let health = if down.contains(&machine) {
-            MemberHealth::Down {
+            EtcdMemberHealth::Down {
                 cause: String::new(),
             }
         } else {
@@ -118,12 +118,12 @@ fn probe(site: &mut Site<'_>, prefix: &str, down: &[u8]) {
                 url: url.clone(),
                 active: false,
             });
-            MemberHealth::Up
+            EtcdMemberHealth::Up
         };
-        control.store.push(StoreMember {
+        control.etcd_members.push(EtcdMember {
             name: url.clone(),
             url,
-            votes: true,
+            is_voter: true,
             health,
         });
     }
@@ -273,11 +273,11 @@ fn a_machine_that_is_removed_or_wiped_does_not_hold_up_the_end() {
                 site.register(new, old, 3, 1).unwrap();
                 site.input(|core, at| {
                     core.admin()
-                        .set_standing(at, &label(new), Standing::Approved)
+                        .set_standing(at, &label(new), SeatApproval::Approved)
                 })
                 .unwrap();
             } else {
-                site.input(|core, at| core.admin().leave(at, &label(old), Leaving::Delete))
+                site.input(|core, at| core.admin().leave(at, &label(old), DepartureKind::Delete))
                     .unwrap();
             }
         }
@@ -293,7 +293,7 @@ fn only_a_failure_takes_a_spare_of_the_reserved_zone() {
     begin(&mut site, 4);
     site.input(|core, at| core.admin().scale(at, 5)).unwrap();
     assert!(settle(&mut site).is_empty());
-    let drain = site.input(|core, at| core.admin().leave(at, &label(2), Leaving::Drain));
+    let drain = site.input(|core, at| core.admin().leave(at, &label(2), DepartureKind::Drain));
     assert!(drain.is_err(), "three validators would need the zone");
     site.running.remove(&2);
     assert_eq!(settle(&mut site), ["replaced"]);
@@ -309,8 +309,7 @@ fn a_lost_quorum_frees_the_reserved_seat() {
     site.running.remove(&1);
     site.pass(20);
     let waiting = site.input(|core, at| core.reconciler().plan(at)).waiting;
-    let is_replaced =
-        |one: &Waiting| matches!(one, Waiting::Replacement { node, .. } if *node == label(4));
+    let is_replaced = |one: &PlanWaitReason| matches!(one, PlanWaitReason::Replacement { node, .. } if *node == label(4));
     assert!(waiting.iter().any(is_replaced), "{waiting:?}");
     assert_eq!(phase(&mut site), Some(MaintenancePhase::Preparing));
     assert_eq!(request(&mut site, 3, HOUR_S, false), "maintenance_blocked");

@@ -9,7 +9,7 @@ use axolotl_common::{
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 
-use crate::types::text::names;
+use crate::types::text::join_labels;
 
 /// How far a maintenance is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -242,7 +242,7 @@ impl fmt::Display for MaintenanceWait {
             Self::NodesAway { nodes } => write!(
                 f,
                 "waiting for {} to catch up; remove a node that will not return, or approve its successor",
-                names(nodes, ", ")
+                join_labels(nodes, ", ")
             ),
             Self::StoreUnprobed => f.write_str("waiting for a health check of etcd"),
             Self::StoreMemberAway { member } => write!(

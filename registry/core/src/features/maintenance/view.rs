@@ -16,7 +16,7 @@ use crate::{
     kernel::{
         observe::{
             candidates,
-            cordon::{excused, excused_spares},
+            cordon::{excused_nodes, excused_spares},
         },
         planner::observed::CandidateStage,
         state::KernelState,
@@ -41,7 +41,7 @@ pub(crate) fn shown(check: &ZoneCheck<'_>, reservation: &Reservation) -> Mainten
         zone: reservation.zone.clone(),
         phase,
         until: rfc3339(reservation.until_ms),
-        nodes: excused(&check.cluster.kernel)
+        nodes: excused_nodes(&check.cluster.kernel)
             .map(|node| node.record.label.clone())
             .collect(),
         waiting,
@@ -69,7 +69,11 @@ pub(crate) fn explains(
                 .any(|one| one.name == *member && (down.len() == 1 || is_placed(&one.url)))
         }
         Warning::SparesMissing { wanted, .. } => {
-            let all = candidates::candidates(&cluster.kernel, &cluster.kernel.verdicts(now), now);
+            let all = candidates::candidates(
+                &cluster.kernel,
+                &cluster.kernel.liveness_verdicts(now),
+                now,
+            );
             let others = all.iter().filter(|one| {
                 one.stage == CandidateStage::Ready && !cluster.kernel.is_cordoned(&one.label)
             });
@@ -84,6 +88,8 @@ pub(crate) fn explains_disk(state: &KernelState, warning: &DiskWarning) -> bool 
     let DiskWarning::FullCopiesMissing { have, wanted, .. } = warning else {
         return false;
     };
-    let reserved = excused(state).filter(|node| node.record.full_copy).count();
+    let reserved = excused_nodes(state)
+        .filter(|node| node.record.full_copy)
+        .count();
     reserved > 0 && have + reserved >= *wanted
 }

@@ -11,24 +11,24 @@ use crate::{
     cluster::Cluster,
     features::history::serving,
     kernel::{
-        fleet::lifecycle::Managed,
-        nodes::{Node, liveness::Verdicts},
+        fleet::lifecycle::ManagedNode,
+        nodes::{Node, liveness::LivenessVerdicts},
         state::KernelState,
     },
 };
 
 fn reads_of(node: &Node) -> u32 {
-    let beat = node.live.beat.as_ref();
+    let beat = node.volatile.last_heartbeat.as_ref();
     let resources = beat.and_then(|(_, beat)| beat.resources);
     let reads = resources.and_then(|resources| resources.reads);
     reads.map_or(0, |reads| reads.per_second)
 }
 
 /// Returns the observers that this registry started, and how many there are to be.
-pub(crate) fn observers(cluster: &Cluster, verdicts: &Verdicts) -> ObserverFleet {
+pub(crate) fn observers(cluster: &Cluster, verdicts: &LivenessVerdicts) -> ObserverFleet {
     let managed = cluster.kernel.fleet.managed().values();
-    let present = managed.filter(|managed| managed.record.observer && managed.is_wanted());
-    let observer = |managed: &Managed| {
+    let present = managed.filter(|managed| managed.record.observer && managed.should_run());
+    let observer = |managed: &ManagedNode| {
         let label = &managed.record.label;
         let node = cluster.kernel.nodes.node_run_by(label);
         let verdict = node.and_then(|node| verdicts.get(&node.record.label));
@@ -51,7 +51,7 @@ pub(crate) fn observers(cluster: &Cluster, verdicts: &Verdicts) -> ObserverFleet
 /// Returns the nodes whose reports about load count: those that report in time, and are no strangers.
 fn reporters(state: &KernelState, now: Now) -> impl Iterator<Item = &Node> {
     state.nodes.all().values().filter(move |node| {
-        let beat = node.live.beat.as_ref();
+        let beat = node.volatile.last_heartbeat.as_ref();
         let in_time = beat
             .is_some_and(|(at, _)| now.saturating_sub(*at) < state.rules.timings.unhealthy_after);
         in_time && state.may_validate(&node.record)
@@ -62,7 +62,7 @@ fn reporters(state: &KernelState, now: Now) -> impl Iterator<Item = &Node> {
 pub(crate) fn load(state: &KernelState, target: LoadTarget, now: Now) -> Option<u64> {
     let mut load = None;
     for node in reporters(state, now) {
-        let beat = node.live.beat.as_ref();
+        let beat = node.volatile.last_heartbeat.as_ref();
         let resources = beat.and_then(|(_, beat)| beat.resources);
         let own = match target {
             LoadTarget::ReadsPerSecond(_) => reads_of(node),
@@ -75,7 +75,11 @@ pub(crate) fn load(state: &KernelState, target: LoadTarget, now: Now) -> Option<
 }
 
 /// Returns the observers, as `/status` shows them.
-pub(crate) fn observers_shown(cluster: &Cluster, verdicts: &Verdicts, now: Now) -> ObserverStatus {
+pub(crate) fn observers_shown(
+    cluster: &Cluster,
+    verdicts: &LivenessVerdicts,
+    now: Now,
+) -> ObserverStatus {
     let fleet = observers(cluster, verdicts);
     let reads = reporters(&cluster.kernel, now).map(|node| u64::from(reads_of(node)));
     ObserverStatus {

@@ -13,8 +13,8 @@ use self::types::ObserverEvent;
 use crate::{
     Now,
     cluster::Cluster,
-    kernel::planner::{desired::Desired, observed::Observed},
-    types::{call::CallError, effect::Output, refusal::CallRefusal, stored::Write},
+    kernel::planner::{desired::DesiredCluster, observed::ObservedCluster},
+    types::{call::CallError, effect::TurnOutput, refusal::CallRefusal, stored::StoreWrite},
 };
 
 /// Adapts the number of observers to the load. Returns the decision, if there is one.
@@ -43,7 +43,7 @@ pub(crate) fn review_observers(cluster: &mut Cluster, now: Now) -> Option<Observ
 pub(crate) fn request_observers(
     cluster: &mut Cluster,
     requested: usize,
-    out: &mut Output,
+    out: &mut TurnOutput,
 ) -> Result<ObserverEvent, CallError> {
     if cluster.kernel.membership.chain().is_none() {
         return Err(CallRefusal::StillForming.into());
@@ -54,9 +54,9 @@ pub(crate) fn request_observers(
         let target = requested;
         return Err(CallRefusal::ObserverLimits { target, min, max }.into());
     }
-    out.persist(Write::Observers(requested));
+    out.persist(StoreWrite::Observers(requested));
     cluster.scaling.requested = requested;
-    let fleet = load::observers(cluster, &cluster.kernel.verdicts(out.at.now));
+    let fleet = load::observers(cluster, &cluster.kernel.liveness_verdicts(out.at.now));
     Ok(ObserverEvent::ObserversRequested {
         have: fleet.present.len(),
         requested,
@@ -67,8 +67,8 @@ pub(crate) fn request_observers(
 /// Remembers which nodes are the spares, and follows their progress.
 pub(crate) fn review_spares(
     cluster: &mut Cluster,
-    desired: &Desired,
-    observed: &Observed,
+    desired: &DesiredCluster,
+    observed: &ObservedCluster,
     now: Now,
 ) {
     if cluster.kernel.rules.spare_nodes == 0 {

@@ -8,10 +8,10 @@ use std::cmp::Reverse;
 use axolotl_common::NodeId;
 
 use crate::{
-    kernel::planner::{View, failed, permits::Operation},
+    kernel::planner::{PlanContext, has_failed, permits::Operation},
     types::{
-        plan::{Action, Need, Plan},
-        reason::Removal,
+        plan::{Plan, PlanAction, SpawnReason},
+        reason::RemovalReason,
     },
 };
 
@@ -40,27 +40,30 @@ pub(crate) struct ObserverFleet {
 }
 
 /// Adds the observers that are missing, or removes those that nobody needs.
-pub(crate) fn scale(view: View<'_>, fleet: &ObserverFleet, plan: &mut Plan) {
+pub(crate) fn scale(view: PlanContext<'_>, fleet: &ObserverFleet, plan: &mut Plan) {
     let observed = view.observed;
-    if view.is_restarting() || observed.seats.iter().any(failed) {
+    if view.has_planned_restart() || observed.seats.iter().any(has_failed) {
         return;
     }
     // What is useless is removed for that reason, and a node with a seat is none of these, whatever it was started as.
     let is_of_use = |observer: &&Observer| {
-        let mut places = observed.places.iter();
-        places
-            .any(|place| place.label == observer.label && place.useless.is_none() && !place.member)
+        let mut places = observed.instances.iter();
+        places.any(|place| {
+            place.label == observer.label
+                && place.removal_reason.is_none()
+                && !place.has_or_gets_seat
+        })
     };
 
     let mut present: Vec<&Observer> = fleet.present.iter().filter(is_of_use).collect();
     let (have, wanted) = (present.len(), fleet.wanted);
     if have < wanted {
-        if !view.may(Operation::AddObserver, plan) {
+        if !view.check_permit(Operation::AddObserver, plan) {
             return;
         }
         for have in have..wanted {
-            let why = Need::Observers { have, wanted };
-            plan.actions.push(Action::Spawn { why });
+            let why = SpawnReason::Observers { have, wanted };
+            plan.actions.push(PlanAction::Spawn { why });
         }
         return;
     }
@@ -71,9 +74,9 @@ pub(crate) fn scale(view: View<'_>, fleet: &ObserverFleet, plan: &mut Plan) {
     present.retain(|observer| !observer.serves);
     present.sort_by_key(|observer| (observer.is_ready, observer.reads, Reverse(observer.number)));
     for observer in present.into_iter().take(have - wanted) {
-        plan.actions.push(Action::Remove {
+        plan.actions.push(PlanAction::Remove {
             label: observer.label.clone(),
-            why: Removal::Surplus,
+            why: RemovalReason::Surplus,
         });
     }
 }

@@ -7,19 +7,19 @@ use crate::{
     Now,
     cluster::Cluster,
     kernel::{
-        nodes::liveness::{RuntimeFact, Verdicts},
+        nodes::liveness::{LivenessVerdicts, ProcessStatus},
         observe::candidates,
         planner::observed::{Candidate, CandidateStage, Seat},
         state::KernelState,
     },
-    types::reason::Reason,
+    types::reason::NodeStateReason,
 };
 
 /// Returns the limits at this moment.
 pub(crate) fn limits(
     cluster: &Cluster,
     seats: &[Seat],
-    verdicts: &Verdicts,
+    verdicts: &LivenessVerdicts,
     now: Now,
 ) -> SpareLimits {
     SpareLimits {
@@ -45,7 +45,7 @@ fn disk_room(state: &KernelState, seats: &[Seat], candidates: &[Candidate]) -> O
     let managed = seats.iter().filter(|seat| seat.instance.is_some());
     let reports = managed.filter_map(|seat| {
         let node = state.nodes.by_key(&seat.member.public_key)?;
-        node.live.beat.as_ref()?.1.resources
+        node.volatile.last_heartbeat.as_ref()?.1.resources
     });
     // Some file systems report no size at all.
     let mut reports: Vec<_> = reports.filter(|one| one.disk_total_bytes > 0).collect();
@@ -63,19 +63,19 @@ fn disk_room(state: &KernelState, seats: &[Seat], candidates: &[Candidate]) -> O
 pub(crate) fn reports(state: &KernelState, candidates: &[Candidate], now: Now) -> Vec<SpareReport> {
     let report = |candidate: &Candidate| {
         let node = state.nodes.all().get(&candidate.label)?;
-        let loops = candidate.stage == CandidateStage::Coming(Reason::CrashLoop);
-        let beat = node.live.beat.as_ref().filter(|_| !loops);
+        let loops = candidate.stage == CandidateStage::NotReady(NodeStateReason::CrashLoop);
+        let beat = node.volatile.last_heartbeat.as_ref().filter(|_| !loops);
         let copies =
             beat.is_some_and(|(_, beat)| matches!(beat.catching_up, Some(CatchUp::State { .. })));
         let managed = state.fleet.managed_of(&node.record);
         let awaits_runtime = managed.is_some_and(|managed| {
-            managed.refusal().is_some()
-                || managed.fact() == RuntimeFact::Down(Reason::NotStartedYet)
+            managed.start_refusal().is_some()
+                || managed.runtime_fact() == ProcessStatus::Down(NodeStateReason::NotStartedYet)
         });
         Some(SpareReport {
             label: candidate.label.clone(),
             is_sound: candidate.stage == CandidateStage::Ready
-                || state.is_excused(&node.record, now),
+                || state.is_in_planned_restart(&node.record, now),
             has_voted: state.membership.has_named(&node.record.public_key),
             is_excused: copies || awaits_runtime,
             position: beat.map(|(_, beat)| beat.height),
@@ -85,7 +85,7 @@ pub(crate) fn reports(state: &KernelState, candidates: &[Candidate], now: Now) -
 }
 
 /// Returns how many nodes could replace a validator now, and how many more are on their way.
-pub(crate) fn count(state: &KernelState, verdicts: &Verdicts, now: Now) -> (usize, usize) {
+pub(crate) fn count(state: &KernelState, verdicts: &LivenessVerdicts, now: Now) -> (usize, usize) {
     let all = candidates::candidates(state, verdicts, now);
     let ready = all
         .iter()

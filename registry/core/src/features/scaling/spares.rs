@@ -11,18 +11,19 @@ use axolotl_common::{Member, NodeId};
 
 use crate::{
     kernel::planner::{
-        View, cordon,
-        desired::Desired,
-        is_victim,
-        observed::{Candidate, CandidateStage, Observed, Seat, ValidatorCondition},
+        PlanContext, cordon,
+        desired::DesiredCluster,
+        is_outgoing, members_after_swap,
+        observed::{Candidate, CandidateStage, ObservedCluster, Seat, ValidatorCondition},
+        outgoing_seats,
         permits::Operation,
-        placement::Occupancy,
-        propose, ready_member, swapped, vacancies, victims,
+        placement::ZoneOccupancy,
+        propose, ready_member, vacancies,
     },
     mutant,
     types::{
-        plan::{Action, Need, Plan, SeatChange, Waiting},
-        reason::Reason,
+        plan::{Plan, PlanAction, PlanWaitReason, SeatChange, SpawnReason},
+        reason::NodeStateReason,
     },
 };
 
@@ -37,41 +38,49 @@ pub(crate) struct SpareLimits {
 }
 
 /// Returns how many candidates the seats need. No node is started for an owned seat: its owner may endorse a spare instead.
-fn for_seats(desired: &Desired, observed: &Observed) -> usize {
+fn for_seats(desired: &DesiredCluster, observed: &ObservedCluster) -> usize {
     if observed.owners.is_some() {
         return 0;
     }
-    vacancies::newcomers(desired, observed, victims(observed).len())
-        .max(vacancies::of_locked_record(observed))
+    vacancies::newcomers_needed(desired, observed, outgoing_seats(observed).len())
+        .max(vacancies::unfilled_locked_seats(observed))
 }
 
 /// Returns the spares, ready or not.
-pub fn kept<'a>(desired: &Desired, observed: &'a Observed) -> impl Iterator<Item = &'a Candidate> {
+pub fn kept<'a>(
+    desired: &DesiredCluster,
+    observed: &'a ObservedCluster,
+) -> impl Iterator<Item = &'a Candidate> {
     let rest = observed.candidates.iter();
     rest.skip(for_seats(desired, observed))
         .take(observed.rules.spare_nodes)
 }
 
 /// Whether an instance runs a spare that is still syncing, which may take longer than its turn of an upgrade.
-pub(crate) fn is_syncing(view: View<'_>, label: &NodeId) -> bool {
+pub(crate) fn is_syncing(view: PlanContext<'_>, label: &NodeId) -> bool {
     // The upgrade may be the remedy for a release that the runtime cannot start.
-    !view.observed.is_refused()
+    !view.observed.runtime_refuses_new_nodes()
         && kept(view.desired, view.observed).any(|spare| {
             let syncs = matches!(
                 spare.stage,
-                CandidateStage::Coming(Reason::Starting | Reason::NoHeartbeatYet | Reason::Syncing)
+                CandidateStage::NotReady(
+                    NodeStateReason::Starting
+                        | NodeStateReason::NoHeartbeatYet
+                        | NodeStateReason::Syncing
+                )
             );
             syncs && spare.instance.as_ref().is_some_and(|(own, _)| own == label)
         })
 }
 
 /// Adds the spares that are missing, or else uses one to relieve a zone.
-pub(crate) fn maintain(view: View<'_>, limits: SpareLimits, plan: &mut Plan) {
+pub(crate) fn maintain(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Plan) {
     let observed = view.observed;
     for spare in kept(view.desired, observed) {
-        if let CandidateStage::Coming(why) = &spare.stage {
+        if let CandidateStage::NotReady(why) = &spare.stage {
             let (node, why) = (spare.label.clone(), why.clone());
-            plan.waiting.push(Waiting::SpareNotReady { node, why });
+            plan.waiting
+                .push(PlanWaitReason::SpareNotReady { node, why });
         }
     }
     if is_calm(view) || mutant!(SpareBeforeValidator) {
@@ -80,15 +89,15 @@ pub(crate) fn maintain(view: View<'_>, limits: SpareLimits, plan: &mut Plan) {
     }
 }
 
-fn is_calm(view: View<'_>) -> bool {
+fn is_calm(view: PlanContext<'_>) -> bool {
     let observed = view.observed;
-    observed.voting() >= observed.quorum_now()
-        && (observed.owners.is_some() || !observed.seats.iter().any(is_victim))
-        && !view.is_restarting()
+    observed.voting_count() >= observed.current_quorum()
+        && (observed.owners.is_some() || !observed.seats.iter().any(is_outgoing))
+        && !view.has_planned_restart()
 }
 
-fn replenish(view: View<'_>, limits: SpareLimits, plan: &mut Plan) {
-    let View {
+fn replenish(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Plan) {
+    let PlanContext {
         desired, observed, ..
     } = view;
     let (there, wanted) = (observed.candidates.len(), observed.rules.spare_nodes);
@@ -97,82 +106,97 @@ fn replenish(view: View<'_>, limits: SpareLimits, plan: &mut Plan) {
         return;
     };
     // Spares in a reserved zone return, and each validator that leaves its seat there becomes one.
-    let reserved = observed.cordon.as_ref().map_or(0, |hold| hold.spares);
-    let have = have + reserved + cordon::moves(observed);
-    if have >= wanted || !view.may(Operation::AddSpare, plan) {
+    let reserved = observed
+        .cordon
+        .as_ref()
+        .map_or(0, |hold| hold.excused_spare_count);
+    let have = have + reserved + cordon::seats_to_move(observed);
+    if have >= wanted || !view.check_permit(Operation::AddSpare, plan) {
         return;
     }
     let missing = wanted - have;
-    let room = observed.room(false);
+    let room = observed.room_for_nodes(false);
     let disk_room = limits.disk_room.unwrap_or(missing);
     if disk_room < missing {
         let missing = missing - disk_room;
-        plan.waiting.push(Waiting::SpareSpace { missing });
+        plan.waiting.push(PlanWaitReason::SpareSpace { missing });
     } else if room < missing {
-        plan.waiting.push(Waiting::Room {
+        plan.waiting.push(PlanWaitReason::NodeLimit {
             missing,
-            living: observed.living,
+            living: observed.living_node_count,
             most: observed.rules.max_nodes,
         });
     }
     for have in (have..wanted).take(room.min(disk_room)) {
-        let why = Need::Spares { have, wanted };
-        plan.actions.push(Action::Spawn { why });
+        let why = SpawnReason::Spares { have, wanted };
+        plan.actions.push(PlanAction::Spawn { why });
     }
 }
 
 /// Gives a spare the seat of a validator in a zone that is too full, while all validators vote and nothing else is going on.
 /// Each such move evens out the zones, so the moves end.
-fn rebalance(view: View<'_>, limits: SpareLimits, plan: &mut Plan) {
-    let View {
+fn rebalance(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Plan) {
+    let PlanContext {
         desired, observed, ..
     } = view;
-    let votes = |seat: &Seat| seat.lately && seat.condition == ValidatorCondition::Live;
-    let is_at_rest = observed.pending.is_none()
+    let votes = |seat: &Seat| seat.has_recent_report && seat.condition == ValidatorCondition::Live;
+    let is_at_rest = observed.pending_change.is_none()
         && may_rebalance(desired, observed, limits)
         && plan
             .actions
             .iter()
-            .all(|action| matches!(action, Action::Dismiss(_)))
+            .all(|action| matches!(action, PlanAction::Dismiss(_)))
         && observed.seats.iter().all(votes);
     if !is_at_rest {
         return;
     }
     if let Some((seat, newcomer)) = next_move(desired, observed, limits)
-        && view.may(Operation::Rebalance, plan)
+        && view.check_permit(Operation::Rebalance, plan)
     {
         let (node, by) = (seat.member.node_id.clone(), newcomer.node_id.clone());
-        let members = swapped(observed, seat, newcomer);
+        let members = members_after_swap(observed, seat, newcomer);
         propose(observed, members, SeatChange::Moved { node, by }, plan);
     }
 }
 
 /// Whether nothing lasting stands in the way of a move.
-fn may_rebalance(desired: &Desired, observed: &Observed, limits: SpareLimits) -> bool {
+fn may_rebalance(
+    desired: &DesiredCluster,
+    observed: &ObservedCluster,
+    limits: SpareLimits,
+) -> bool {
     !observed.awaits_approval()
         && !limits.is_upgrading
-        && observed.seats.len() == desired.validators
-        && !observed.seats.iter().any(is_victim)
+        && observed.seats.len() == desired.validator_count
+        && !observed.seats.iter().any(is_outgoing)
 }
 
 /// Whether a spare is about to take a seat: that of a validator which is replaced, or one in a zone that is too full.
-pub(crate) fn is_unsettled(desired: &Desired, observed: &Observed, limits: SpareLimits) -> bool {
+pub(crate) fn is_unsettled(
+    desired: &DesiredCluster,
+    observed: &ObservedCluster,
+    limits: SpareLimits,
+) -> bool {
     let has_spare = |seat: &Seat| {
         let mut all = observed.candidates.iter();
         all.any(|spare| spare.stage == CandidateStage::Ready && observed.may_take(spare, seat))
     };
-    victims(observed).into_iter().any(has_spare)
+    outgoing_seats(observed).into_iter().any(has_spare)
         || (may_rebalance(desired, observed, limits)
             && next_move(desired, observed, limits).is_some())
 }
 
 /// Returns a seat, and the spare with which it would even out the zones.
 fn next_move<'a>(
-    desired: &Desired,
-    observed: &'a Observed,
+    desired: &DesiredCluster,
+    observed: &'a ObservedCluster,
     limits: SpareLimits,
 ) -> Option<(&'a Seat, &'a Member)> {
-    let occupancy = Occupancy::of(&observed.seats, observed.quorum, desired.validators);
+    let occupancy = ZoneOccupancy::of(
+        &observed.seats,
+        observed.quorum_rule,
+        desired.validator_count,
+    );
     // Hand-started nodes are never removed, so they stand by whatever `SPARE_NODES` says. So do those that a maintenance displaced.
     let others = observed
         .candidates
@@ -189,24 +213,24 @@ fn next_move<'a>(
 /// An archive gives way only to another archive.
 fn displaced_by<'a>(
     spare: &Candidate,
-    observed: &'a Observed,
-    occupancy: &Occupancy<'_>,
+    observed: &'a ObservedCluster,
+    occupancy: &ZoneOccupancy<'_>,
 ) -> Option<&'a Seat> {
     let to = spare.zone.as_ref()?;
-    let archives = &observed.archives;
+    let archives = &observed.archive_nodes;
     let gives_way = |seat: &&Seat| {
-        let is_relieved = |from| occupancy.is_relieved(from, to) || mutant!(MovedInVain);
+        let is_relieved = |from| occupancy.is_improved_by_move(from, to) || mutant!(MovedInVain);
         observed.may_take(spare, seat)
             && seat.zone.as_ref().is_some_and(is_relieved)
             && (archives.contains(&spare.label) || !archives.contains(&seat.member.node_id))
     };
     let seats = observed.seats.iter().filter(gives_way);
     seats.max_by_key(|seat| {
-        let neighbours = occupancy.staying(seat.zone.as_ref());
+        let neighbours = occupancy.staying_in(seat.zone.as_ref());
         (
             neighbours,
             seat.instance.is_some(),
-            !seat.leads,
+            !seat.is_leader,
             seat.number,
         )
     })

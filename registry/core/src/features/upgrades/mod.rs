@@ -26,7 +26,7 @@ use axolotl_common::{NodeId, registry_api::UpgradePhase};
 use self::{setting::Declared, types::SeenReleases, types::Upgrade};
 use crate::{
     Now,
-    types::{effect::Output, instance::ManagedRecord, stored::Write},
+    types::{effect::TurnOutput, instance::ManagedRecord, stored::StoreWrite},
 };
 
 /// The last upgrade, and the clock of the node whose turn it is.
@@ -101,8 +101,8 @@ impl Upgrades {
         Some((clock.node.clone(), clock.began + upgrade.turn_timeout()))
     }
 
-    pub(crate) fn put(&mut self, upgrade: Upgrade, out: &mut Output) {
-        out.persist(Write::Upgrade(Box::new(upgrade.clone())));
+    pub(crate) fn put(&mut self, upgrade: Upgrade, out: &mut TurnOutput) {
+        out.persist(StoreWrite::Upgrade(Box::new(upgrade.clone())));
         self.upgrade = Some(upgrade);
     }
 

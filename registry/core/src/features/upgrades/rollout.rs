@@ -27,8 +27,8 @@ use crate::{
     Now,
     cluster::Cluster,
     kernel::{
-        fleet::lifecycle::Managed,
-        nodes::{Node, liveness::RuntimeFact},
+        fleet::lifecycle::ManagedNode,
+        nodes::{Node, liveness::ProcessStatus},
         observe::candidates,
         state::KernelState,
     },
@@ -50,8 +50,8 @@ pub(crate) fn runs_other_release(state: &KernelState, upgrade: &Upgrade) -> Vec<
 }
 
 /// Whether a node runs, or is started again.
-fn is_run(state: &KernelState, managed: &Managed) -> bool {
-    managed.is_wanted() && (managed.is_running() || !candidates::is_given_up(state, managed))
+fn is_run(state: &KernelState, managed: &ManagedNode) -> bool {
+    managed.should_run() && (managed.is_running() || !candidates::is_given_up(state, managed))
 }
 
 /// Whether the node whose turn it is runs the release that it is to run, and does its work by its own report.
@@ -62,14 +62,18 @@ pub(crate) fn works_with_target(cluster: &Cluster, label: &NodeId) -> bool {
         managed.is_running() && managed.record.release.as_deref() == target
     });
     cluster.kernel.nodes.node_run_by(label).is_some_and(|node| {
-        let votes = node.live.beat.as_ref().is_some_and(|(_, beat)| beat.voting);
+        let votes = node
+            .volatile
+            .last_heartbeat
+            .as_ref()
+            .is_some_and(|(_, beat)| beat.voting);
         let is_member = cluster
             .kernel
             .membership
             .has_or_gets_seat(&node.record.public_key);
         runs && match is_member {
             true => votes,
-            false => node.live.caught_up_since.is_some(),
+            false => node.volatile.caught_up_since.is_some(),
         }
     })
 }
@@ -115,7 +119,7 @@ fn has_quorum_with(state: &KernelState, label: &NodeId, now: Now) -> bool {
 }
 
 fn report<'a>(state: &KernelState, node: &'a Node, now: Now) -> Option<&'a Heartbeat> {
-    let (at, beat) = node.live.beat.as_ref()?;
+    let (at, beat) = node.volatile.last_heartbeat.as_ref()?;
     (now < *at + state.rules.timings.unhealthy_after).then_some(beat)
 }
 
@@ -136,10 +140,10 @@ pub(crate) fn awaits_quorum(cluster: &Cluster, label: &NodeId, now: Now) -> bool
         && !has_quorum_with(&cluster.kernel, label, now)
 }
 
-fn loops(managed: &Managed, now: Now) -> bool {
+fn loops(managed: &ManagedNode, now: Now) -> bool {
     managed
         .backoff
-        .loops_until()
+        .crash_loop_until()
         .is_some_and(|until| now < until)
 }
 
@@ -148,7 +152,7 @@ fn loops(managed: &Managed, now: Now) -> bool {
 fn to_revive(cluster: &Cluster, upgrade: &Upgrade, now: Now) -> Vec<NodeId> {
     let (Some(chain), true) = (
         cluster.kernel.membership.chain(),
-        upgrade.phase.is_active() && cluster.kernel.progress.is_halted(),
+        upgrade.phase.is_active() && cluster.kernel.chain_progress.is_halted(),
     ) else {
         return Vec::new();
     };
@@ -156,8 +160,8 @@ fn to_revive(cluster: &Cluster, upgrade: &Upgrade, now: Now) -> Vec<NodeId> {
         let managed = &cluster.kernel.fleet.managed()[label];
         loops(managed, now)
             || managed
-                .ended()
-                .is_some_and(|ended| matches!(ended.how, EndCause::Crash(_)))
+                .last_end()
+                .is_some_and(|ended| matches!(ended.cause, EndCause::Crash(_)))
             || cluster
                 .kernel
                 .nodes
@@ -170,15 +174,16 @@ fn to_revive(cluster: &Cluster, upgrade: &Upgrade, now: Now) -> Vec<NodeId> {
             .nodes
             .node_run_by(label)
             .and_then(|node| report(&cluster.kernel, node, now));
-        cluster.kernel.is_member(label) && beat.is_some_and(|beat| !beat.voting && !beat.syncing)
+        cluster.kernel.instance_has_or_gets_seat(label)
+            && beat.is_some_and(|beat| !beat.voting && !beat.syncing)
     };
     let mut down = runs_other_release(&cluster.kernel, upgrade);
     down.retain(|label| has_failed(label) || is_mute(label));
     // A power cut or a full disk must not spread a release that no turn has proven.
     let is_broken = |label: &&NodeId| {
         let node = cluster.kernel.nodes.node_run_by(label);
-        cluster.kernel.is_member(label)
-            && node.is_none_or(|node| node.full_disk().is_none())
+        cluster.kernel.instance_has_or_gets_seat(label)
+            && node.is_none_or(|node| node.free_bytes_if_disk_full().is_none())
             && (loops(&cluster.kernel.fleet.managed()[*label], now)
                 || node.is_some_and(Node::is_hung))
     };
@@ -191,14 +196,14 @@ fn to_revive(cluster: &Cluster, upgrade: &Upgrade, now: Now) -> Vec<NodeId> {
     }
     match cluster
         .kernel
-        .recovering
+        .recovery_in_progress
         .as_ref()
         .map(|recovery| recovery.phase)
     {
         None | Some(RecoveryPhase::Waiting) => {}
         Some(RecoveryPhase::Recorded) => down.retain(has_failed),
         // It has its survivors, and needs only replacements that run.
-        Some(_) => down.retain(|label| !cluster.kernel.is_member(label)),
+        Some(_) => down.retain(|label| !cluster.kernel.instance_has_or_gets_seat(label)),
     }
     down
 }
@@ -206,14 +211,14 @@ fn to_revive(cluster: &Cluster, upgrade: &Upgrade, now: Now) -> Vec<NodeId> {
 /// Whether revived validators have yet to vote, or the chain to resume.
 fn awaits_blocks(cluster: &Cluster, upgrade: &Upgrade) -> bool {
     let is_awaited = |label: &NodeId| {
-        cluster.kernel.is_member(label)
+        cluster.kernel.instance_has_or_gets_seat(label)
             && !works_with_target(cluster, label)
             && !runs_other_release(&cluster.kernel, upgrade).contains(label)
     };
     upgrade
         .revived
         .iter()
-        .any(|label| cluster.kernel.progress.is_halted() || is_awaited(label))
+        .any(|label| cluster.kernel.chain_progress.is_halted() || is_awaited(label))
 }
 
 /// Returns one of the revived validators that fail with their new release too, if they cost the quorum.
@@ -221,14 +226,14 @@ fn relapse(state: &KernelState, upgrade: &Upgrade, now: Now) -> Option<(NodeId, 
     let revived = upgrade
         .revived
         .iter()
-        .filter(|label| upgrade.phase.is_active() && state.is_member(label));
+        .filter(|label| upgrade.phase.is_active() && state.instance_has_or_gets_seat(label));
     let mut failing = revived.filter_map(|label| {
         let managed = state
             .fleet
             .managed()
             .get(label)
             .filter(|managed| managed.record.release.as_deref() == upgrade.target())?;
-        let why = match managed.ended().map(|ended| ended.how.clone()) {
+        let why = match managed.last_end().map(|ended| ended.cause.clone()) {
             Some(EndCause::Crash(how))
                 if loops(managed, now) || managed.backoff.is_refused_repeatedly() =>
             {
@@ -239,11 +244,11 @@ fn relapse(state: &KernelState, upgrade: &Upgrade, now: Now) -> Option<(NodeId, 
                     .nodes
                     .node_run_by(label)
                     .filter(|node| node.is_hung())?;
-                let RuntimeFact::Running(since) = managed.fact() else {
+                let ProcessStatus::Running(since) = managed.runtime_fact() else {
                     return None;
                 };
                 Setback::ReleaseNotVoting {
-                    seconds: hung.live.hung_since?.saturating_sub(since).as_secs(),
+                    seconds: hung.volatile.hung_since?.saturating_sub(since).as_secs(),
                 }
             }
         };
@@ -257,7 +262,7 @@ pub(crate) fn is_previous_failing(state: &KernelState, upgrade: &Upgrade, now: N
     let failing = state.fleet.managed().values().filter(|managed| {
         managed.record.release == upgrade.previous
             && loops(managed, now)
-            && state.is_member(&managed.record.label)
+            && state.instance_has_or_gets_seat(&managed.record.label)
     });
     !upgrade.revived.is_empty()
         || state
@@ -280,14 +285,14 @@ fn stage_of(state: &KernelState, upgrade: &Upgrade, clock: &Clock, now: Now) -> 
     }
     // On the way back a crash is no verdict: the release has proven itself.
     let is_new = upgrade.phase != UpgradePhase::RollingBack;
-    let ended = managed.ended().filter(|_| is_new);
-    if let Some(EndCause::Crash(how)) = ended.map(|ended| &ended.how) {
+    let ended = managed.last_end().filter(|_| is_new);
+    if let Some(EndCause::Crash(how)) = ended.map(|ended| &ended.cause) {
         let how = how.clone();
         return TurnStage::Failed(Setback::ReleaseCrashed { how });
     }
     let node = state.nodes.node_run_by(&clock.node);
-    let reports = node.filter(|node| node.live.beat.is_some());
-    if reports.is_some_and(|node| !state.speaks_with_validators(&node.record)) {
+    let reports = node.filter(|node| node.volatile.last_heartbeat.is_some());
+    if reports.is_some_and(|node| !state.is_compatible_with_validators(&node.record)) {
         return TurnStage::Failed(Setback::ReleaseIncompatible);
     }
     if is_new && reports.is_some_and(Node::is_hung) {
@@ -328,12 +333,17 @@ fn is_proven(state: &KernelState, node: &Node, from: Now, now: Now) -> bool {
 fn last_vote(state: &KernelState, key: &PublicKey) -> Option<Now> {
     let set = &state.membership.chain()?.validators;
     if set.len() == 1 {
-        let (at, beat) = state.nodes.by_key(key)?.live.beat.as_ref()?;
+        let (at, beat) = state.nodes.by_key(key)?.volatile.last_heartbeat.as_ref()?;
         return beat.voting.then_some(*at);
     }
     let others = set.members().iter().filter(|m| m.public_key != *key);
     let arrived = others.filter_map(|member| {
-        let (at, beat) = state.nodes.by_key(&member.public_key)?.live.beat.as_ref()?;
+        let (at, beat) = state
+            .nodes
+            .by_key(&member.public_key)?
+            .volatile
+            .last_heartbeat
+            .as_ref()?;
         let report = beat.votes.iter().find(|report| report.validator == *key)?;
         Some(at.saturating_sub(Duration::from_millis(report.age_ms)))
     });

@@ -12,7 +12,8 @@ use super::{steps::Upgrader, types::SeenReleases};
 use crate::{
     cluster::Cluster,
     types::{
-        call::CallError, effect::Output, plan::QuorumLack, refusal::CallRefusal, stored::Write,
+        call::CallError, effect::TurnOutput, plan::QuorumShortfall, refusal::CallRefusal,
+        stored::StoreWrite,
     },
 };
 
@@ -56,17 +57,17 @@ impl Declared {
     }
 
     /// Notes that the current value is to start no upgrade any more.
-    pub(crate) fn settle(&mut self, out: &mut Output) {
+    pub(crate) fn settle(&mut self, out: &mut TurnOutput) {
         if let Some((seen, release)) = self.seen.as_ref().zip(self.current()) {
             let (baseline, settled) = (seen.baseline.clone(), release.to_owned());
             self.put(SeenReleases { baseline, settled }, out);
         }
     }
 
-    fn put(&mut self, seen: SeenReleases, out: &mut Output) {
+    fn put(&mut self, seen: SeenReleases, out: &mut TurnOutput) {
         self.obstacle = None;
         if self.seen.as_ref() != Some(&seen) {
-            out.persist(Write::SeenReleases(seen.clone()));
+            out.persist(StoreWrite::SeenReleases(seen.clone()));
             self.seen = Some(seen);
         }
     }
@@ -109,7 +110,7 @@ fn start(upgrader: &mut Upgrader<'_>, release: String) -> Result<(), CallError> 
     // A request on a halted chain would imply --allow-stop, which only an operator may give.
     if let Some((n, quorum)) = sizes.filter(|(n, quorum)| n <= quorum) {
         let voting = n - 1;
-        let lack = QuorumLack::Restart { voting, n, quorum };
+        let lack = QuorumShortfall::Restart { voting, n, quorum };
         return Err(CallRefusal::UpgradeStopsChain { lack }.into());
     }
     let last = upgrader.cluster.upgrades.last();
@@ -139,7 +140,7 @@ fn others(cluster: &Cluster, release: &str) -> Vec<String> {
     let baseline = upgrades.declared.seen.as_ref().map(|seen| &seen.baseline);
     let wanted = cluster.kernel.fleet.managed().values();
     let mut found: Vec<String> = wanted
-        .filter(|managed| managed.is_wanted())
+        .filter(|managed| managed.should_run())
         .filter_map(|managed| upgrades.release_for(&managed.record).or(baseline.cloned()))
         .filter(|other| other != release)
         .collect();

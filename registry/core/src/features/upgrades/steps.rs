@@ -1,5 +1,5 @@
 //! Performs the steps of an upgrade. The turn of a node is durable before the node is stopped, and its release before it
-//! is started (`Instances::start`).
+//! is started (`InstanceHandler::start`).
 
 use std::time::Duration;
 
@@ -20,9 +20,9 @@ use crate::{
     types::{
         call::CallError,
         cluster_event::ClusterEvent,
-        effect::{Effect, Output},
+        effect::{Effect, TurnOutput},
         instance::RuntimeCommand,
-        plan::QuorumLack,
+        plan::QuorumShortfall,
         refusal::{CallRefusal, RequestFieldFault},
     },
 };
@@ -30,7 +30,7 @@ use crate::{
 /// Performs steps of an upgrade.
 pub(crate) struct Upgrader<'a> {
     pub(crate) cluster: &'a mut Cluster,
-    pub(crate) out: &'a mut Output,
+    pub(crate) out: &'a mut TurnOutput,
 }
 
 impl Upgrader<'_> {
@@ -199,12 +199,12 @@ impl Upgrader<'_> {
             return Err(CallRefusal::StillForming.into());
         };
         let (n, quorum) = (chain.validators.len(), chain.validators.quorum());
-        let is_halted = self.cluster.kernel.progress.is_halted();
+        let is_halted = self.cluster.kernel.chain_progress.is_halted();
         let is_needed = n <= quorum;
         let allow_stop = request.allow_stop || (is_needed && is_halted);
         if is_needed && !allow_stop {
             let voting = n - 1;
-            let lack = QuorumLack::Restart { voting, n, quorum };
+            let lack = QuorumShortfall::Restart { voting, n, quorum };
             return Err(CallRefusal::UpgradeStopsChain { lack }.into());
         }
         let managed = self
@@ -213,7 +213,7 @@ impl Upgrader<'_> {
             .fleet
             .managed()
             .values()
-            .filter(|m| m.is_wanted());
+            .filter(|m| m.should_run());
         let nodes = managed.count();
         if nodes == 0 {
             return Err(CallRefusal::NothingToUpgrade.into());
@@ -233,7 +233,7 @@ impl Upgrader<'_> {
             .fleet
             .managed()
             .values()
-            .filter(|m| m.is_wanted());
+            .filter(|m| m.should_run());
         if open.is_none() && wanted.all(|m| m.record.release.as_ref() == Some(&release)) {
             let release = request.release.clone();
             return Err(CallRefusal::RunsRelease { release }.into());
@@ -310,10 +310,10 @@ impl Upgrader<'_> {
                 }
                 if let Some(fork) = rollout::fork_between(&self.cluster.kernel, &upgrade) {
                     let known = upgrade.fork;
-                    return Err(CallRefusal::ForkBetween { fork, known }.into());
+                    return Err(CallRefusal::ForkPreventsRollback { fork, known }.into());
                 }
                 if rollout::params_between(&self.cluster.kernel, &upgrade) {
-                    return Err(CallRefusal::ParamsBetween.into());
+                    return Err(CallRefusal::ParamsPreventRollback.into());
                 }
                 // The node whose turn it is goes back first, and has the whole time for it.
                 self.cluster.upgrades.reset_clock();

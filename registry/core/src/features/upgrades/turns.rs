@@ -15,12 +15,12 @@ use crate::{
     Now,
     features::scaling::spares,
     kernel::planner::{
-        PlannedRestart, View, failed,
-        observed::{NEWS_GRACE, ObservedInstance, Seat},
+        PlanContext, PlannedRestart, has_failed,
+        observed::{ObservedInstance, REPORT_RECHECK_INTERVAL, Seat},
         permits::Operation,
     },
     mutant,
-    types::plan::{Action, Plan, QuorumLack, Waiting},
+    types::plan::{Plan, PlanAction, PlanWaitReason, QuorumShortfall},
 };
 
 /// Time that a restarted validator has to vote when another one fails meanwhile: what a start takes, and some more.
@@ -104,37 +104,41 @@ pub(crate) fn revive(rollout: Option<&Rollout>, plan: &mut Plan) {
         .clone()
         .map(|(node, why)| UpgradeStep::Failed { node, why });
     plan.actions
-        .extend(steps.chain(failure).map(Action::Upgrade));
+        .extend(steps.chain(failure).map(PlanAction::Upgrade));
 }
 
 /// Plans the next step of an upgrade.
-pub(crate) fn roll_out(view: View<'_>, rollout: Option<&Rollout>, plan: &mut Plan) {
+pub(crate) fn roll_out(view: PlanContext<'_>, rollout: Option<&Rollout>, plan: &mut Plan) {
     let Some(rollout) = rollout else {
         return;
     };
     let place = match &rollout.turn {
         Some(turn) if turn.stage != TurnStage::Due => return follow(view, turn, plan),
-        Some(turn) => view.observed.places.iter().find(|p| p.label == turn.node),
+        Some(turn) => view
+            .observed
+            .instances
+            .iter()
+            .find(|p| p.label == turn.node),
         None if !rollout.phase.is_active() => return,
         None if rollout.awaits_blocks => {
             return plan
                 .waiting
-                .push(Waiting::Upgrade(Hold::UpgradeNeedsBlocks));
+                .push(PlanWaitReason::Upgrade(Hold::UpgradeNeedsBlocks));
         }
         None => next(view, rollout),
     };
     let Some(place) = place else {
-        plan.actions.push(Action::Upgrade(UpgradeStep::Finish));
+        plan.actions.push(PlanAction::Upgrade(UpgradeStep::Finish));
         return;
     };
     match hold(view, rollout, place, plan) {
         Some(hold) => {
-            plan.waiting.push(Waiting::Upgrade(hold));
-            plan.look_at(view.now + NEWS_GRACE);
+            plan.waiting.push(PlanWaitReason::Upgrade(hold));
+            plan.replan_by(view.now + REPORT_RECHECK_INTERVAL);
         }
         None => {
             let step = UpgradeStep::Restart(place.label.clone());
-            plan.actions.push(Action::Upgrade(step));
+            plan.actions.push(PlanAction::Upgrade(step));
         }
     }
 }
@@ -157,33 +161,38 @@ enum RestartCost {
 
 /// Returns what the restart of this instance costs the chain. A registry that has just started does not know yet which
 /// validators vote.
-fn cost(view: View<'_>, place: &ObservedInstance) -> RestartCost {
+fn cost(view: PlanContext<'_>, place: &ObservedInstance) -> RestartCost {
     let is_known = view.now >= view.observed.rules.timings.unhealthy_after;
     let mut seats = view.observed.seats.iter();
     match seats.find(|seat| runs_as(seat, &place.label)) {
-        Some(seat) if !is_known || seat.condition.votes() => RestartCost::Vote,
-        Some(seat) if seat.catches_up => RestartCost::NextVote,
+        Some(seat) if !is_known || seat.condition.is_voting() => RestartCost::Vote,
+        Some(seat) if seat.is_catching_up => RestartCost::NextVote,
         _ => RestartCost::Nothing,
     }
 }
 
 /// Returns the node whose turn is next.
-fn next<'a>(view: View<'a>, rollout: &Rollout) -> Option<&'a ObservedInstance> {
-    let places = view.observed.places.iter();
+fn next<'a>(view: PlanContext<'a>, rollout: &Rollout) -> Option<&'a ObservedInstance> {
+    let places = view.observed.instances.iter();
     let others = places.filter(|place| rollout.others.contains(&place.label));
     others.min_by_key(|place| {
         let is_syncing = spares::is_syncing(view, &place.label);
         (
             is_syncing,
             cost(view, place),
-            place.leads,
+            place.is_leader,
             Reverse(place.number),
         )
     })
 }
 
 /// Returns why a node must not be restarted now.
-fn hold(view: View<'_>, rollout: &Rollout, place: &ObservedInstance, plan: &Plan) -> Option<Hold> {
+fn hold(
+    view: PlanContext<'_>,
+    rollout: &Rollout,
+    place: &ObservedInstance,
+    plan: &Plan,
+) -> Option<Hold> {
     let observed = view.observed;
     let node = place.label.clone();
     let cost = cost(view, place);
@@ -197,15 +206,15 @@ fn hold(view: View<'_>, rollout: &Rollout, place: &ObservedInstance, plan: &Plan
         return None;
     }
     // A node may ignore that it is to stop, and the order is repeated for ever.
-    let changes = |action: &Action| match action {
-        Action::Probe | Action::Dismiss(_) | Action::Stop(_) => false,
-        Action::Remove { label, .. } => !observed
-            .places
+    let changes = |action: &PlanAction| match action {
+        PlanAction::Probe | PlanAction::Dismiss(_) | PlanAction::Stop(_) => false,
+        PlanAction::Remove { label, .. } => !observed
+            .instances
             .iter()
             .any(|place| place.label == *label && place.hung_since.is_some()),
         _ => true,
     };
-    let is_busy = observed.pending.is_some()
+    let is_busy = observed.pending_change.is_some()
         || !view.permits.allows(Operation::Upgrade)
         || spares::is_syncing(view, &place.label)
         || plan.actions.iter().any(changes);
@@ -216,11 +225,11 @@ fn hold(view: View<'_>, rollout: &Rollout, place: &ObservedInstance, plan: &Plan
         return None;
     }
     let is_heard = |seat: &Seat| {
-        let heard = seat.heard;
-        heard.is_some_and(|at| observed.rules.is_news(at, view.now))
+        let heard = seat.last_seen_at;
+        heard.is_some_and(|at| observed.rules.is_recent(at, view.now))
     };
     let absent = observed.seats.iter().find(|seat| {
-        let votes = seat.lately && seat.condition.votes();
+        let votes = seat.has_recent_report && seat.condition.is_voting();
         match runs_as(seat, &place.label) {
             // Only what it reports after its restart can prove it. On its way back it has its turn whatever it reports.
             true => rollout.turn.is_none() && !is_heard(seat),
@@ -232,21 +241,21 @@ fn hold(view: View<'_>, rollout: &Rollout, place: &ObservedInstance, plan: &Plan
         let validator = absent.member.node_id.clone();
         return Some(Hold::UpgradeNeedsValidator { node, validator });
     }
-    let (n, quorum) = (observed.seats.len(), observed.quorum_now());
+    let (n, quorum) = (observed.seats.len(), observed.current_quorum());
     let votes = |seat: &&Seat| {
-        let may_vote = seat.condition.votes() || seat.catches_up;
-        !runs_as(seat, &place.label) && seat.lately && may_vote
+        let may_vote = seat.condition.is_voting() || seat.is_catching_up;
+        !runs_as(seat, &place.label) && seat.has_recent_report && may_vote
     };
     let voting = observed.seats.iter().filter(votes).count();
     let stops = voting < quorum && !rollout.allow_stop;
     stops.then_some(Hold::UpgradeStopsChain {
         node,
-        lack: QuorumLack::Restart { voting, n, quorum },
+        lack: QuorumShortfall::Restart { voting, n, quorum },
     })
 }
 
 /// Follows the node that was restarted.
-fn follow(view: View<'_>, turn: &Turn, plan: &mut Plan) {
+fn follow(view: PlanContext<'_>, turn: &Turn, plan: &mut Plan) {
     let node = turn.node.clone();
     let step = match &turn.stage {
         TurnStage::Gone => UpgradeStep::Skip(node),
@@ -263,35 +272,37 @@ fn follow(view: View<'_>, turn: &Turn, plan: &mut Plan) {
             None => return wait(view, turn, plan),
         },
     };
-    plan.actions.push(Action::Upgrade(step));
+    plan.actions.push(PlanAction::Upgrade(step));
 }
 
 /// Returns the validator that has failed while the one whose turn it is takes too long.
-fn hurried(view: View<'_>, turn: &Turn) -> Option<NodeId> {
+fn hurried(view: PlanContext<'_>, turn: &Turn) -> Option<NodeId> {
     let has_turn = |seat: &Seat| runs_as(seat, &turn.node);
     let is_late = view.now >= turn.began + HURRIED_AFTER && turn.stage == TurnStage::Away;
     let seats = &view.observed.seats;
     if !is_late || !turn.has_quorum || !seats.iter().any(has_turn) {
         return None;
     }
-    let other = seats.iter().find(|seat| failed(seat) && !has_turn(seat))?;
+    let other = seats
+        .iter()
+        .find(|seat| has_failed(seat) && !has_turn(seat))?;
     Some(other.member.node_id.clone())
 }
 
-fn wait(view: View<'_>, turn: &Turn, plan: &mut Plan) {
+fn wait(view: PlanContext<'_>, turn: &Turn, plan: &mut Plan) {
     let node = turn.node.clone();
     plan.waiting
-        .push(Waiting::Upgrade(Hold::UpgradeTurn { node }));
+        .push(PlanWaitReason::Upgrade(Hold::UpgradeTurn { node }));
     if view.now < turn.until {
-        plan.look_at(turn.until);
+        plan.replan_by(turn.until);
     }
-    plan.look_at(view.now + NEWS_GRACE);
+    plan.replan_by(view.now + REPORT_RECHECK_INTERVAL);
     match turn.stage {
         // The reports of the others say whether its votes arrive.
         TurnStage::Votes { proven_from } if view.now >= proven_from => {
-            plan.actions.push(Action::Probe);
+            plan.actions.push(PlanAction::Probe);
         }
-        TurnStage::Votes { proven_from } => plan.look_at(proven_from),
+        TurnStage::Votes { proven_from } => plan.replan_by(proven_from),
         _ => {}
     }
 }

@@ -9,7 +9,7 @@ use axolotl_common::{
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 
-use crate::types::{instance::Crash, plan::QuorumLack};
+use crate::types::{instance::CrashCause, plan::QuorumShortfall};
 
 /// The values that the declared release has had, as the store keeps them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -105,7 +105,7 @@ pub enum Setback {
     /// The process ended, or could not be started.
     ReleaseCrashed {
         /// The runtime's observation.
-        how: Crash,
+        how: CrashCause,
     },
     /// The process runs, and did not report in time.
     ReleaseHangs {
@@ -226,7 +226,7 @@ pub enum Hold {
         /// The node whose turn is next.
         node: NodeId,
         /// The arithmetic.
-        lack: QuorumLack,
+        lack: QuorumShortfall,
     },
 }
 

@@ -58,8 +58,10 @@ impl<'a> Cluster<'a> {
             });
             let beat = serde_json::from_value(beat).unwrap();
             let (key, counter) = (key(i).public(), self.life.at.wall_ms);
-            let answer =
-                self.input(|core, at| core.nodes().heartbeat(at, Signed { key, counter }, beat));
+            let answer = self.input(|core, at| {
+                core.nodes()
+                    .heartbeat(at, VerifiedCaller { key, counter }, beat)
+            });
             answer.unwrap();
         }
     }
@@ -75,7 +77,7 @@ impl<'a> Cluster<'a> {
 
     pub(crate) fn crash_the_last(&mut self) {
         let Instance { node, token, .. } = self.machine[3].instance.clone();
-        let exit = Exit::Crash(Crash::Unseen);
+        let exit = InstanceExit::Crash(CrashCause::ExitStatusUnknown);
         self.input(|core, at| {
             core.runtime()
                 .instance_changed(at, RuntimeChange::Ended { node, token, exit })
@@ -87,7 +89,7 @@ impl<'a> Cluster<'a> {
         };
         self.input(|core, at| {
             core.reconciler()
-                .start_action(at, Action::Start(instance.node.clone()))
+                .start_action(at, PlanAction::Start(instance.node.clone()))
         });
         self.input(|core, at| core.runtime().spawned(at, instance));
     }
@@ -109,7 +111,7 @@ impl<'a> Cluster<'a> {
 
 pub(crate) fn disk() -> Disk {
     Disk {
-        stored: Stored::default(),
+        stored: StoreContents::default(),
         left: usize::MAX,
     }
 }

@@ -7,11 +7,11 @@ use super::{
     hand_started::{Site, label},
     *,
 };
-use crate::types::node::Leaving;
+use crate::types::node::DepartureKind;
 
 /// Four validators, and node5 as a spare.
 fn five(disk: &mut Disk) -> Site<'_> {
-    Site::start(disk, Rules::for_validators(4), &[1, 2, 3, 4, 5])
+    Site::start(disk, ClusterRules::for_validators(4), &[1, 2, 3, 4, 5])
 }
 
 fn state_of(site: &mut Site<'_>, node: u8) -> Option<NodeState> {
@@ -29,15 +29,20 @@ fn a_removed_node_disappears_from_the_status_and_stays_barred_once_revoked() {
     let mut site = five(&mut disk);
     fail(&mut site, 5);
     assert_eq!(state_of(&mut site, 5), Some(NodeState::Failed));
-    site.input(|core, at| core.admin().leave(at, &label(5), Leaving::Delete))
+    site.input(|core, at| core.admin().leave(at, &label(5), DepartureKind::Delete))
         .unwrap();
     assert_eq!(state_of(&mut site, 5), None);
     assert!(
-        site.input(|core, at| core.admin().set_standing(at, &label(5), Standing::Approved))
+        site.input(|core, at| core
+            .admin()
+            .set_standing(at, &label(5), SeatApproval::Approved))
             .is_err()
     );
-    site.input(|core, at| core.admin().set_standing(at, &label(5), Standing::Revoked))
-        .unwrap();
+    site.input(|core, at| {
+        core.admin()
+            .set_standing(at, &label(5), SeatApproval::Revoked)
+    })
+    .unwrap();
 
     let mut site = site.restart_registry();
     assert_eq!(state_of(&mut site, 5), None);
@@ -54,7 +59,7 @@ fn a_removed_node_disappears_from_the_status_and_stays_barred_once_revoked() {
 fn a_removed_validator_is_shown_while_it_has_its_seat() {
     let mut disk = disk();
     let mut site = five(&mut disk);
-    site.input(|core, at| core.admin().leave(at, &label(4), Leaving::Delete))
+    site.input(|core, at| core.admin().leave(at, &label(4), DepartureKind::Delete))
         .unwrap();
     fail(&mut site, 4);
     assert_eq!(state_of(&mut site, 4), Some(NodeState::Failed));
@@ -66,8 +71,11 @@ fn a_removed_validator_is_shown_while_it_has_its_seat() {
             .any(|step| step.code == "departure")
     };
     assert!(is_leaving(&mut site), "a restart cancels nothing");
-    site.input(|core, at| core.admin().set_standing(at, &label(4), Standing::Approved))
-        .unwrap();
+    site.input(|core, at| {
+        core.admin()
+            .set_standing(at, &label(4), SeatApproval::Approved)
+    })
+    .unwrap();
     assert!(!is_leaving(&mut site));
 }
 
@@ -75,11 +83,11 @@ fn a_removed_validator_is_shown_while_it_has_its_seat() {
 fn a_drained_node_is_stopped_and_returns_with_its_next_start() {
     let mut disk = disk();
     let mut site = five(&mut disk);
-    site.input(|core, at| core.admin().leave(at, &label(5), Leaving::Drain))
+    site.input(|core, at| core.admin().leave(at, &label(5), DepartureKind::Drain))
         .unwrap();
     site.input(|core, at| {
         core.reconciler()
-            .start_action(at, Action::Dismiss(label(5)))
+            .start_action(at, PlanAction::Dismiss(label(5)))
     });
     fail(&mut site, 5);
     assert_eq!(state_of(&mut site, 5), Some(NodeState::Stopped));
@@ -106,19 +114,21 @@ fn a_rebuilt_node_needs_a_new_approval_which_removes_its_old_key_from_the_status
             Some(NodeState::Failed),
             "a stranger hides no failure"
         );
-        let refused =
-            site.input(|core, at| core.admin().set_standing(at, &label(5), Standing::Approved));
+        let refused = site.input(|core, at| {
+            core.admin()
+                .set_standing(at, &label(5), SeatApproval::Approved)
+        });
         assert_eq!(
             refused.unwrap_err().to_string(),
             CallRefusal::EarlierKey {
                 node: label(5),
-                now: label(later)
+                new_label: label(later)
             }
             .to_string()
         );
         site.input(|core, at| {
             core.admin()
-                .set_standing(at, &label(later), Standing::Approved)
+                .set_standing(at, &label(later), SeatApproval::Approved)
         })
         .unwrap();
         assert_eq!(state_of(&mut site, earlier), None);
@@ -132,7 +142,7 @@ fn store_copies(site: &mut Site<'_>, model: u8, count: usize) {
             let state = &mut core.cluster.kernel;
             let model = state.nodes.all()[&label(model)].record.clone();
             // Above the labels that the tests ask for.
-            for number in (state.max_number() + 100..).take(count) {
+            for number in (state.highest_node_number() + 100..).take(count) {
                 let mut seed = [0; 32];
                 seed[..8].copy_from_slice(&number.to_be_bytes());
                 let mut record = model.clone();
@@ -154,7 +164,7 @@ fn finds_place(site: &mut Site<'_>, node: u8, incarnation: u64) -> bool {
 }
 
 fn remove(site: &mut Site<'_>, node: u8) {
-    site.input(|core, at| core.admin().leave(at, &label(node), Leaving::Delete))
+    site.input(|core, at| core.admin().leave(at, &label(node), DepartureKind::Delete))
         .unwrap();
 }
 
@@ -170,7 +180,7 @@ fn a_removed_node_frees_its_registration_slot_and_needs_a_free_slot_to_return() 
     let mut disk = disk();
     let mut site = five(&mut disk);
     assert!(finds_place(&mut site, 6, 1));
-    store_copies(&mut site, 6, crate::MAX_STRANGERS - 1);
+    store_copies(&mut site, 6, crate::MAX_INELIGIBLE_NODES - 1);
     assert!(!finds_place(&mut site, 7, 1));
     assert!(finds_place(&mut site, 6, 2), "a restart keeps the place");
     remove(&mut site, 6);
@@ -188,7 +198,7 @@ fn a_removed_node_does_not_return_by_draining_itself() {
     let mut site = five(&mut disk);
     assert!(finds_place(&mut site, 6, 1));
     remove(&mut site, 6);
-    let signed = Signed {
+    let signed = VerifiedCaller {
         key: key(6).public(),
         counter: u64::MAX,
     };
@@ -206,7 +216,7 @@ fn an_approved_key_can_register_when_records_of_removed_nodes_fill_the_registry(
     store_copies(
         &mut site,
         6,
-        crate::MAX_NODES_KNOWN - crate::MAX_STRANGERS - 2,
+        crate::MAX_NODES_KNOWN - crate::MAX_INELIGIBLE_NODES - 2,
     );
     assert!(finds_place(&mut site, 7, 1));
     assert!(!finds_place(&mut site, 8, 1));

@@ -6,14 +6,14 @@ use super::*;
 use crate::{
     Now,
     types::{
-        plan::{Action, SeatChange},
-        stored::Stored,
+        plan::{PlanAction, SeatChange},
+        stored::StoreContents,
     },
 };
 
 fn disk() -> Disk {
     Disk {
-        stored: Stored::default(),
+        stored: StoreContents::default(),
         left: usize::MAX,
     }
 }
@@ -71,7 +71,7 @@ fn a_record_that_raises_the_quorum_is_signed_only_after_the_disruption_budget_is
     let propose = |life: &mut Life<'_>| {
         let node = NodeId::numbered(5);
         let (members, why) = (members.clone(), SeatChange::Added { node });
-        let action = Action::Propose { members, why };
+        let action = PlanAction::Propose { members, why };
         life.input(|core, at| core.reconciler().start_action(at, action))
             .unwrap();
         let chain = life.core.state().membership.chain().unwrap();
@@ -110,7 +110,7 @@ fn a_change_planned_under_the_lease_is_not_signed_after_the_lease_expires() {
     members.rotate_left(1);
     let propose = |life: &mut Life<'_>| {
         let (members, why) = (members.clone(), SeatChange::Renumbered);
-        let action = Action::Propose { members, why };
+        let action = PlanAction::Propose { members, why };
         life.input(|core, at| core.reconciler().start_action(at, action))
             .unwrap();
         let chain = life.core.state().membership.chain().unwrap();

@@ -14,7 +14,7 @@ use super::{
     owners::{node, owned_settings},
     *,
 };
-use crate::types::{node::Leaving, refusal::RecoveryRefusal};
+use crate::types::{node::DepartureKind, refusal::RecoveryRefusal};
 
 const BACK: &str = "former_validator_back";
 /// The timeline of a restore elsewhere.
@@ -25,8 +25,8 @@ fn warning(site: &mut Site<'_>, code: &str) -> Option<Notice> {
     warnings.find(|warning| warning.code == code)
 }
 
-fn signed(node: u8, counter: u64) -> Signed {
-    Signed {
+fn signed(node: u8, counter: u64) -> VerifiedCaller {
+    VerifiedCaller {
         key: key(node).public(),
         counter,
     }
@@ -34,7 +34,7 @@ fn signed(node: u8, counter: u64) -> Signed {
 
 /// Returns a site in epoch 1, in which node5 has the seat of node4, and node4 is switched off.
 fn after_a_replacement(disk: &mut Disk) -> Site<'_> {
-    let mut site = Site::start(disk, Rules::for_validators(4), &[1, 2, 3, 4, 5]);
+    let mut site = Site::start(disk, ClusterRules::for_validators(4), &[1, 2, 3, 4, 5]);
     let members = [1, 2, 3, 5].map(node).to_vec();
     site.input(|core, at| {
         core.reconciler()
@@ -51,15 +51,15 @@ fn after_a_replacement(disk: &mut Disk) -> Site<'_> {
 fn bar(site: &mut Site<'_>, node: u8) {
     site.input(|core, at| {
         core.admin()
-            .set_standing(at, &label(node), Standing::Revoked)
+            .set_standing(at, &label(node), SeatApproval::Revoked)
     })
     .unwrap();
-    site.input(|core, at| core.admin().leave(at, &label(node), Leaving::Delete))
+    site.input(|core, at| core.admin().leave(at, &label(node), DepartureKind::Delete))
         .unwrap();
 }
 
 /// Sends a heartbeat in the name of node4; returns whether it is accepted.
-fn beat(site: &mut Site<'_>, signed: Signed, epoch: u64) -> bool {
+fn beat(site: &mut Site<'_>, signed: VerifiedCaller, epoch: u64) -> bool {
     let beat = json!({
         "node_id": label(4), "incarnation": 1, "seq": signed.counter, "height": 1,
         "epoch": epoch, "tx_pool_size": 0, "peers": 0, "voting": true,
@@ -70,7 +70,7 @@ fn beat(site: &mut Site<'_>, signed: Signed, epoch: u64) -> bool {
 }
 
 /// Asks for the frontier as a node in epoch 0.
-fn ask(site: &mut Site<'_>, signed: Signed) -> Result<FrontierResponse, CallRefusal> {
+fn ask(site: &mut Site<'_>, signed: VerifiedCaller) -> Result<FrontierResponse, CallRefusal> {
     let request = FrontierRequest {
         epoch: Epoch(0),
         process: None,
@@ -160,7 +160,7 @@ fn archive_moves_on(site: &mut Site<'_>) {
 #[test]
 fn a_site_is_reported_as_outdated_while_a_quorum_votes_on_a_superseded_timeline() {
     let mut disk = disk();
-    let mut site = Site::start(&mut disk, Rules::for_validators(4), &[1, 2, 3, 4, 5]);
+    let mut site = Site::start(&mut disk, ClusterRules::for_validators(4), &[1, 2, 3, 4, 5]);
     archive_moves_on(&mut site);
     assert!(warning(&mut site, "old_copy").is_some());
 
@@ -177,7 +177,7 @@ fn a_site_is_reported_as_outdated_while_a_quorum_votes_on_a_superseded_timeline(
 #[test]
 fn a_restarted_registry_holds_validators_back_until_it_has_read_its_archive() {
     let mut disk = disk();
-    let mut rules = Rules::for_validators(4);
+    let mut rules = ClusterRules::for_validators(4);
     rules.backups.is_continuous = true;
     let mut site = Site::start(&mut disk, rules, &[1, 2, 3, 4]).restart_registry();
     assert!(ask(&mut site, signed(1, FRESH)).unwrap().held);

@@ -23,7 +23,7 @@ pub(crate) struct Site<'a> {
 
 impl<'a> Site<'a> {
     /// Starts one node for each entry, on that machine. The first ones form the genesis.
-    pub(crate) fn start(disk: &'a mut Disk, rules: Rules, machines: &[u8]) -> Self {
+    pub(crate) fn start(disk: &'a mut Disk, rules: ClusterRules, machines: &[u8]) -> Self {
         let settings = CoreSettings {
             rules,
             ..settings()
@@ -45,7 +45,7 @@ impl<'a> Site<'a> {
             site.register(node, node, *machine, 1).unwrap();
             site.input(|core, at| {
                 core.admin()
-                    .set_standing(at, &label(node), Standing::Approved)
+                    .set_standing(at, &label(node), SeatApproval::Approved)
             })
             .unwrap();
         }
@@ -64,8 +64,8 @@ impl<'a> Site<'a> {
         self.life.input(input).unwrap()
     }
 
-    fn signed(&self, node: u8) -> Signed {
-        Signed {
+    fn signed(&self, node: u8) -> VerifiedCaller {
+        VerifiedCaller {
             key: key(node).public(),
             counter: self.life.at.wall_ms,
         }
@@ -99,7 +99,10 @@ impl<'a> Site<'a> {
             .input(|core, at| core.nodes().open_control_stream(at, signed, 0))
             .unwrap();
         let (orders, _) = self
-            .input(|core, at| core.nodes().poll_directives(at, &stream, Sent::default()))
+            .input(|core, at| {
+                core.nodes()
+                    .poll_directives(at, &stream, SentDirectives::default())
+            })
             .unwrap();
         let recovery = RecoveryAnswer {
             newest_registry_start: self.core().registry_start(),

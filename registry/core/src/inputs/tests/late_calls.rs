@@ -4,13 +4,13 @@ use super::*;
 use crate::{
     features::history::types::{KeptData, Release},
     kernel::observe::snapshot,
-    types::{instance::ManagedRecord, reason::Removal},
+    types::{instance::ManagedRecord, reason::RemovalReason},
 };
 
 /// Returns the store and the instances of a running chain.
 fn formed() -> (Disk, Vec<ListedInstance>) {
     let mut disk = Disk {
-        stored: Stored::default(),
+        stored: StoreContents::default(),
         left: usize::MAX,
     };
     let mut machine = Vec::new();
@@ -32,7 +32,7 @@ fn list(life: &mut Life<'_>, machine: &[ListedInstance]) -> Vec<Instance> {
     listed.unwrap().unwrap()
 }
 
-fn begin(life: &mut Life<'_>, action: Action) -> Option<RuntimeCommand> {
+fn begin(life: &mut Life<'_>, action: PlanAction) -> Option<RuntimeCommand> {
     life.input(|core, at| core.reconciler().start_action(at, action))
         .unwrap()
 }
@@ -56,10 +56,10 @@ fn instance(number: u64, generation: u64) -> ListedInstance {
     }
 }
 
-fn remove(number: u64) -> Action {
-    Action::Remove {
+fn remove(number: u64) -> PlanAction {
+    PlanAction::Remove {
         label: node(number),
-        why: Removal::Surplus,
+        why: RemovalReason::Surplus,
     }
 }
 
@@ -81,7 +81,7 @@ fn kept(ordered: Option<KeptStep>, release: Release) -> KeptData {
 
 #[test]
 fn a_node_that_registers_during_its_removal_is_not_a_candidate_for_a_seat() {
-    for (removing, candidates) in [(None, 1), (Some(Removal::Surplus), 0)] {
+    for (removing, candidates) in [(None, 1), (Some(RemovalReason::Surplus), 0)] {
         let (mut disk, mut machine) = formed();
         let record = ManagedRecord {
             removing,
@@ -113,7 +113,10 @@ fn an_outdated_plan_removes_no_validator_even_if_a_duplicate_has_registered() {
 #[test]
 fn a_stop_ordered_before_a_registry_restart_is_not_mistaken_for_a_manual_stop() {
     let (mut disk, machine) = formed();
-    let stop = begin(&mut successor(&mut disk, &machine), Action::Stop(node(1)));
+    let stop = begin(
+        &mut successor(&mut disk, &machine),
+        PlanAction::Stop(node(1)),
+    );
     assert_eq!(
         stop,
         Some(RuntimeCommand::Stop(machine[0].instance.clone()))
@@ -125,12 +128,12 @@ fn a_stop_ordered_before_a_registry_restart_is_not_mistaken_for_a_manual_stop() 
     list(&mut life, &machine);
     for (found, is_wanted) in machine.iter().zip([true, false]) {
         let Instance { node, token, .. } = found.instance.clone();
-        let (label, exit) = (node.clone(), Exit::Clean);
+        let (label, exit) = (node.clone(), InstanceExit::Clean);
         let ended = RuntimeChange::Ended { node, token, exit };
         life.input(|core, at| core.runtime().instance_changed(at, ended))
             .unwrap();
         let managed = &life.core.state().fleet.managed()[&label];
-        assert_eq!(managed.is_wanted(), is_wanted, "{label}");
+        assert_eq!(managed.should_run(), is_wanted, "{label}");
         assert_eq!(managed.record.stop_ordered, None, "it explains one exit");
     }
 }
@@ -146,7 +149,7 @@ fn an_instance_of_an_earlier_generation_is_stopped_and_never_recorded() {
     // Also while the instance on record is down.
     machine[0] = stale.clone();
     assert_eq!(list(&mut life, &machine), [stale.instance]);
-    let Some(RuntimeCommand::Spawn(spec)) = begin(&mut life, Action::Start(node(1))) else {
+    let Some(RuntimeCommand::Spawn(spec)) = begin(&mut life, PlanAction::Start(node(1))) else {
         panic!("node1 is not restarted");
     };
     assert_eq!(spec.generation, 8);
@@ -156,7 +159,7 @@ fn an_instance_of_an_earlier_generation_is_stopped_and_never_recorded() {
 fn a_removed_node_that_reappears_is_removed_again_without_changing_its_data_retention() {
     let (mut disk, mut machine) = formed();
     let data = kept(Some(KeptStep::DestroyKey), Release::Time);
-    disk.stored.kept.insert(node(5), data.clone());
+    disk.stored.retained_data.insert(node(5), data.clone());
     disk.stored.highest_number = 5;
     machine.push(instance(5, 1));
     let mut life = successor(&mut disk, &machine);
@@ -169,12 +172,12 @@ fn a_removed_node_that_reappears_is_removed_again_without_changing_its_data_rete
     life.input(|core, at| core.runtime().removed(at, &node(5), true))
         .unwrap();
     assert!(!disk.stored.managed.contains_key(&node(5)));
-    assert_eq!(disk.stored.kept[&node(5)], data);
+    assert_eq!(disk.stored.retained_data[&node(5)], data);
 }
 
 #[test]
 fn an_erase_order_survives_a_restart_and_only_the_process_that_gave_it_withdraws_it() {
-    let erase = || Action::Erase(node(5));
+    let erase = || PlanAction::Erase(node(5));
     // No node has reported, so nothing is due by itself.
     let table = [
         (kept(None, Release::None), false, None),
@@ -187,9 +190,9 @@ fn an_erase_order_survives_a_restart_and_only_the_process_that_gave_it_withdraws
     ];
     for (data, is_due, after_failure) in table {
         let (mut disk, machine) = formed();
-        disk.stored.kept.insert(node(5), data.clone());
+        disk.stored.retained_data.insert(node(5), data.clone());
         let mut life = successor(&mut disk, &machine);
-        let ordered = |life: &Life<'_>| life.disk.stored.kept[&node(5)].ordered;
+        let ordered = |life: &Life<'_>| life.disk.stored.retained_data[&node(5)].ordered;
         assert_eq!(begin(&mut life, erase()).is_some(), is_due, "{data:?}");
         assert_eq!(ordered(&life), is_due.then_some(KeptStep::Erase));
         life.input(|core, at| core.runtime().disposal_failed(at, &node(5)))

@@ -29,7 +29,7 @@ pub(crate) fn owned_settings() -> CoreSettings {
 
 fn empty_disk() -> Disk {
     Disk {
-        stored: Stored::default(),
+        stored: StoreContents::default(),
         left: usize::MAX,
     }
 }

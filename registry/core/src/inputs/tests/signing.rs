@@ -8,21 +8,24 @@ use axolotl_common::{
 use super::*;
 use crate::{
     kernel::{
-        handlers::streams::Sent,
+        handlers::streams::SentDirectives,
         settings::{AuthoritySigner, CoreSettings},
     },
-    types::{call::Signed, plan::SeatChange, stored::Stored},
+    types::{call::VerifiedCaller, plan::SeatChange, stored::StoreContents},
 };
 
 /// Opens the control stream of node 1, and returns what is sent on it first.
 fn sent_first(life: &mut Life<'_>) -> Vec<SignedDirective> {
-    let signed = Signed {
+    let signed = VerifiedCaller {
         key: key(1).public(),
         counter: life.at.wall_ms + 10,
     };
     let stream = life.input(|core, at| core.nodes().open_control_stream(at, signed, 0));
     let stream = stream.unwrap().unwrap();
-    let sent = life.input(|core, at| core.nodes().poll_directives(at, &stream, Sent::after(0)));
+    let sent = life.input(|core, at| {
+        core.nodes()
+            .poll_directives(at, &stream, SentDirectives::after(0))
+    });
     sent.unwrap().unwrap().0
 }
 
@@ -63,7 +66,7 @@ fn propose(life: &mut Life<'_>) -> (Epoch, Vec<u8>) {
 
 fn disk() -> Disk {
     Disk {
-        stored: Stored::default(),
+        stored: StoreContents::default(),
         left: usize::MAX,
     }
 }

@@ -16,7 +16,7 @@ fn signal(cluster: &mut Cluster<'_>, index: usize) {
 
 fn exit(cluster: &mut Cluster<'_>, index: usize) {
     let Instance { node, token, .. } = cluster.machine[index].instance.clone();
-    let exit = Exit::Clean;
+    let exit = InstanceExit::Clean;
     cluster.input(|core, at| {
         core.runtime()
             .instance_changed(at, RuntimeChange::Ended { node, token, exit })
@@ -27,7 +27,7 @@ fn plans_a_spawn(cluster: &mut Cluster<'_>) -> bool {
     let actions = cluster.input(|core, at| core.reconciler().plan(at)).actions;
     actions
         .iter()
-        .any(|action| matches!(action, Action::Spawn { .. }))
+        .any(|action| matches!(action, PlanAction::Spawn { .. }))
 }
 
 #[test]

@@ -27,15 +27,15 @@ fn after(reads: &[(u64, Revision)]) -> Witness {
 
 #[test]
 fn a_write_is_guarded_by_leader_key_and_last_write() {
-    let term = Term {
-        since: 3,
+    let term = ReplicaTerm {
+        leader_key_revision: 3,
         lease_id: 77,
         last_write: 9,
     };
     let expected = [
-        Guard::LeaderSince(3),
-        Guard::LeaderLease(77),
-        Guard::LastWriteAt(9),
+        EtcdWriteGuard::LeaderKeyCreatedAt(3),
+        EtcdWriteGuard::LeaderLease(77),
+        EtcdWriteGuard::LastWriteAt(9),
     ];
     assert_eq!(term.guards(), expected);
 }
@@ -82,15 +82,21 @@ fn an_older_store_is_refused_and_changes_nothing() {
         found
     };
     let table = [
-        (position(5), Rollback::RevisionFell { seen: 6, found: 5 }),
+        (
+            position(5),
+            StoreRollback::RevisionFell { seen: 6, found: 5 },
+        ),
         (
             other(|found| found.cluster = 8),
-            Rollback::OtherCluster { seen: 7, found: 8 },
+            StoreRollback::OtherCluster { seen: 7, found: 8 },
         ),
-        (other(|found| found.created_ms = 99), Rollback::Superseded),
+        (
+            other(|found| found.created_ms = 99),
+            StoreRollback::Superseded,
+        ),
         (
             other(|found| (found.has_chain, found.created_ms) = (false, 101)),
-            Rollback::ChainMissing,
+            StoreRollback::ChainMissing,
         ),
     ];
     let before = after(&[(0, 5), (1, 6)]);
@@ -131,12 +137,12 @@ fn an_open_recovery_is_suspended_if_the_replica_does_not_trust_the_lease() {
         id: StartId([1; 16]),
     };
     let idle = BallotState::default();
-    let open = idle.with(RecoveryIntent {
-        ballot: idle.next(start),
+    let open = idle.with_intent(RecoveryIntent {
+        ballot: idle.next_ballot(start),
         epoch: Epoch(0),
-        sealing: true,
-        asking: false,
-        consent: false,
+        has_ordered_seal: true,
+        is_counting_unsealed: false,
+        trusts_survivors: false,
         forced: false,
         take_over: false,
     });
@@ -147,7 +153,10 @@ fn an_open_recovery_is_suspended_if_the_replica_does_not_trust_the_lease() {
         provenance: StoreProvenance::Restored,
         ..open.clone()
     };
-    assert_eq!(new.suspend_recovery(&open), Some(Write::Ledger(suspended)));
+    assert_eq!(
+        new.suspend_recovery(&open),
+        Some(StoreWrite::BallotState(suspended))
+    );
 }
 
 #[test]

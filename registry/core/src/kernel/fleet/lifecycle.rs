@@ -13,23 +13,24 @@
 //!
 //! | not running because | started again by |
 //! |---|---|
-//! | it is new, crashed, was refused by the runtime, or was stopped by the registry | [`Starter::Registry`] |
-//! | somebody stopped, removed or drained it | [`Starter::Operator`] |
-//! | its Compose container does not exist | [`Starter::Creator`] |
+//! | it is new, crashed, was refused by the runtime, or was stopped by the registry | [`StartResponsibility::Registry`] |
+//! | somebody stopped, removed or drained it | [`StartResponsibility::OperatorHandler`] |
+//! | its Compose container does not exist | [`StartResponsibility::CreatingTool`] |
 //! | it is `Blocked`, for example because its image cannot be pulled | the runtime itself |
-//! | it is being removed | [`Starter::Nobody`] |
+//! | it is being removed | [`StartResponsibility::Nobody`] |
 
 use axolotl_common::{Zone, registry_api::Notice};
 
-use super::backoff::Backoff;
+use super::backoff::RestartBackoff;
 use crate::{
     Now,
-    kernel::nodes::liveness::RuntimeFact,
+    kernel::nodes::liveness::ProcessStatus,
     types::{
         instance::{
-            Crash, EndCause, Instance, InstanceEnd, InstanceOrigin, ListedInstance, ManagedRecord,
+            CrashCause, EndCause, Instance, InstanceEnd, InstanceOrigin, ListedInstance,
+            ManagedRecord,
         },
-        reason::Reason,
+        reason::NodeStateReason,
     },
 };
 
@@ -62,11 +63,11 @@ enum InstancePhase {
 
 /// An event that may move an instance to another phase.
 #[derive(Clone, Debug)]
-pub(super) enum Transition {
+pub(super) enum InstanceTransition {
     /// The registry started the instance at this time.
     Spawned(Now),
     /// The runtime reports that the instance runs, since this time at the latest.
-    Seen(Now),
+    ReportedRunning(Now),
     /// The registry asked the runtime to stop the instance.
     StopRequested,
     /// The runtime reports at this time that the instance was sent a signal to exit.
@@ -83,40 +84,40 @@ pub(super) enum Transition {
 
 /// Who starts a node that is not running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Starter {
+pub enum StartResponsibility {
     /// The registry, after the back-off.
     Registry,
     /// An operator, by starting the node or the whole system.
     Operator,
     /// The tool that creates the instance, such as Compose. If the registry created it instead, it
     /// would have an empty volume, and would take the name that the tool needs.
-    Creator,
+    CreatingTool,
     /// Nobody: a removal is irrevocable.
     Nobody,
 }
 
 /// A node that the registry starts and stops.
 #[derive(Clone, Debug)]
-pub struct Managed {
+pub struct ManagedNode {
     /// The part that is stored.
     pub record: ManagedRecord,
     /// The recent crashes and refused starts.
-    pub backoff: Backoff,
+    pub backoff: RestartBackoff,
     /// Whether the runtime has the node's data, as far as this process knows.
     pub has_data: bool,
     /// Whether an earlier registry process ordered the stop on record. That process may still call
     /// the runtime at any time, and a container keeps its token through restarts. So such an order
     /// stays on record until it has explained an exit.
-    pub(super) inherits_stop: bool,
+    pub(super) is_stop_order_inherited: bool,
     phase: InstancePhase,
 }
 
-impl Managed {
+impl ManagedNode {
     pub(super) fn new(record: ManagedRecord) -> Self {
         Self {
-            inherits_stop: record.awaits_stop(),
+            is_stop_order_inherited: record.awaits_stop(),
             record,
-            backoff: Backoff::default(),
+            backoff: RestartBackoff::default(),
             has_data: false,
             phase: InstancePhase::Pending,
         }
@@ -124,98 +125,114 @@ impl Managed {
 
     /// Moves the instance to its next phase. Ignores a transition that does not apply to the
     /// current phase.
-    pub(super) fn apply(&mut self, transition: Transition) {
+    pub(super) fn apply(&mut self, transition: InstanceTransition) {
         use InstancePhase::{Absent, Blocked, Exited, Pending, Running, Signalled, Stopping};
-        let is_created_by_other_tool = self.record.origin == InstanceOrigin::Given;
+        let is_created_by_other_tool = self.record.origin == InstanceOrigin::External;
 
         self.phase = match (self.phase.clone(), transition) {
             // The runtime also reports a blocked or signalled instance as running, so that report
             // does not end these phases. Nor does it change a start time that is already known.
-            (phase @ (Blocked { .. } | Signalled { .. }), Transition::Seen(_)) => phase,
-            (Running { since } | Stopping { since }, Transition::Seen(_)) => Running { since },
-            (_, Transition::Spawned(since) | Transition::Seen(since)) => Running { since },
+            (
+                phase @ (Blocked { .. } | Signalled { .. }),
+                InstanceTransition::ReportedRunning(_),
+            ) => phase,
+            (Running { since } | Stopping { since }, InstanceTransition::ReportedRunning(_)) => {
+                Running { since }
+            }
+            (
+                _,
+                InstanceTransition::Spawned(since) | InstanceTransition::ReportedRunning(since),
+            ) => Running { since },
 
             // A blocked instance keeps the time at which it was first blocked.
-            (Running { .. }, Transition::Blocked(since, Some(fault)))
-            | (Blocked { since, .. }, Transition::Blocked(_, Some(fault))) => {
+            (Running { .. }, InstanceTransition::Blocked(since, Some(fault)))
+            | (Blocked { since, .. }, InstanceTransition::Blocked(_, Some(fault))) => {
                 Blocked { since, fault }
             }
-            (Blocked { .. }, Transition::Blocked(since, None)) => Running { since },
+            (Blocked { .. }, InstanceTransition::Blocked(since, None)) => Running { since },
 
-            (Running { since } | Signalled { since, .. }, Transition::Signalled(at)) => {
+            (Running { since } | Signalled { since, .. }, InstanceTransition::Signalled(at)) => {
                 Signalled { since, at }
             }
             (
                 Running { since } | Blocked { since, .. } | Signalled { since, .. },
-                Transition::StopRequested,
+                InstanceTransition::StopRequested,
             ) => Stopping { since },
-            (_, Transition::Exited(end)) => Exited(end),
+            (_, InstanceTransition::Exited(end)) => Exited(end),
 
             // A retry moves the time of the exit forward, so that a validator again has the full
             // timeout to start before it is declared failed.
-            (Exited(end), Transition::Retry(at)) => Exited(InstanceEnd { at, ..end }),
+            (Exited(end), InstanceTransition::Retry(at)) => Exited(InstanceEnd {
+                observed_at: at,
+                ..end
+            }),
 
             // Only an instance of another tool can be absent: the registry recreates its own.
-            (Pending, Transition::Listed(false)) if is_created_by_other_tool => Absent(None),
-            (Exited(end), Transition::Listed(false)) if is_created_by_other_tool => {
+            (Pending, InstanceTransition::Listed(false)) if is_created_by_other_tool => {
+                Absent(None)
+            }
+            (Exited(end), InstanceTransition::Listed(false)) if is_created_by_other_tool => {
                 Absent(Some(end))
             }
-            (Absent(None), Transition::Listed(true)) => Pending,
-            (Absent(Some(end)), Transition::Listed(true)) => Exited(end),
+            (Absent(None), InstanceTransition::Listed(true)) => Pending,
+            (Absent(Some(end)), InstanceTransition::Listed(true)) => Exited(end),
 
             (
                 phase,
-                Transition::StopRequested
-                | Transition::Signalled(_)
-                | Transition::Listed(_)
-                | Transition::Blocked(..)
-                | Transition::Retry(_),
+                InstanceTransition::StopRequested
+                | InstanceTransition::Signalled(_)
+                | InstanceTransition::Listed(_)
+                | InstanceTransition::Blocked(..)
+                | InstanceTransition::Retry(_),
             ) => phase,
         };
     }
 
     /// Returns who starts the node when it is not running.
-    pub fn starter(&self) -> Starter {
+    pub fn start_responsibility(&self) -> StartResponsibility {
         if self.record.removing.is_some() {
-            Starter::Nobody
+            StartResponsibility::Nobody
         } else if matches!(self.phase, InstancePhase::Absent(_)) {
-            Starter::Creator
+            StartResponsibility::CreatingTool
         } else if self.record.stopped.is_some() {
-            Starter::Operator
+            StartResponsibility::Operator
         } else {
-            Starter::Registry
+            StartResponsibility::Registry
         }
     }
 
     /// Returns since when the node runs, or why it does not.
-    pub(crate) fn fact(&self) -> RuntimeFact {
+    pub(crate) fn runtime_fact(&self) -> ProcessStatus {
         use InstancePhase::{Absent, Blocked, Exited, Pending, Running, Signalled, Stopping};
 
         match (&self.phase, self.record.stopped) {
             (Running { since } | Signalled { since, .. } | Stopping { since }, _) => {
-                RuntimeFact::Running(*since)
+                ProcessStatus::Running(*since)
             }
-            (Blocked { fault, .. }, _) => RuntimeFact::Down(Reason::Exited {
-                how: Crash::StartFailed {
+            (Blocked { fault, .. }, _) => ProcessStatus::Down(NodeStateReason::Exited {
+                how: CrashCause::StartFailed {
                     fault: fault.clone(),
                 },
                 crashes: 0,
             }),
 
             // In the remaining phases no instance runs. A deliberate stop explains that best.
-            (_, Some(how)) => RuntimeFact::Stopped(Reason::Stopped { how }),
-            (Pending, None) => RuntimeFact::Down(Reason::NotStartedYet),
-            (Absent(None), None) => RuntimeFact::Down(Reason::NoContainer),
-            (Exited(end) | Absent(Some(end)), None) => match &end.how {
-                EndCause::ByRegistry => RuntimeFact::Stopped(Reason::StoppedByRegistry),
-                how => RuntimeFact::Down(Reason::of_end(how, self.backoff.crashes())),
+            (_, Some(how)) => ProcessStatus::Stopped(NodeStateReason::Stopped { how }),
+            (Pending, None) => ProcessStatus::Down(NodeStateReason::NotStartedYet),
+            (Absent(None), None) => ProcessStatus::Down(NodeStateReason::NoContainer),
+            (Exited(end) | Absent(Some(end)), None) => match &end.cause {
+                EndCause::ByRegistry => ProcessStatus::Stopped(NodeStateReason::StoppedByRegistry),
+                how => ProcessStatus::Down(NodeStateReason::of_end(
+                    how,
+                    self.backoff.consecutive_crashes(),
+                )),
             },
         }
     }
 
     /// Returns whether the registry keeps the node running.
-    pub fn is_wanted(&self) -> bool {
-        self.starter() == Starter::Registry
+    pub fn should_run(&self) -> bool {
+        self.start_responsibility() == StartResponsibility::Registry
     }
 
     /// Returns whether the instance runs, or the runtime is trying to run it.
@@ -252,8 +269,8 @@ impl Managed {
     }
 
     /// Returns why the runtime does not run the node, although the registry wants it to.
-    pub fn refusal(&self) -> Option<&Notice> {
-        if !self.is_wanted() {
+    pub fn start_refusal(&self) -> Option<&Notice> {
+        if !self.should_run() {
             return None;
         }
         match &self.phase {
@@ -263,7 +280,7 @@ impl Managed {
     }
 
     /// Returns how and when the instance exited, unless it runs again.
-    pub fn ended(&self) -> Option<&InstanceEnd> {
+    pub fn last_end(&self) -> Option<&InstanceEnd> {
         match &self.phase {
             InstancePhase::Exited(end) | InstancePhase::Absent(Some(end)) => Some(end),
             _ => None,
@@ -272,7 +289,7 @@ impl Managed {
 
     /// Returns when the exit was observed, or the start of this process if none was observed.
     pub fn ended_at(&self) -> Now {
-        self.ended().map_or(Now::ZERO, |end| end.at)
+        self.last_end().map_or(Now::ZERO, |end| end.observed_at)
     }
 
     /// Returns the instance, if it runs.
@@ -288,9 +305,9 @@ impl Managed {
 
     /// Returns the instance on record as a running one, for a runtime to assume while the node's
     /// machine does not answer. Returns `None` unless the node should run on a known machine.
-    pub fn on_record(&self) -> Option<ListedInstance> {
+    pub fn presumed_instance(&self) -> Option<ListedInstance> {
         let instance = self.record.instance.clone()?;
-        let should_run_on_machine = instance.machine.is_some() && self.is_wanted();
+        let should_run_on_machine = instance.machine.is_some() && self.should_run();
         should_run_on_machine.then_some(ListedInstance {
             instance,
             origin: self.record.origin,

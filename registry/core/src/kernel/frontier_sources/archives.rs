@@ -21,15 +21,15 @@ const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The archivers' last reports, and the operator's request to disown an archived timeline.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Archives {
+pub(crate) struct ArchiveReports {
     /// The last report about each archive, by the hash of its location. An archiver of release 0.5
     /// reports no location.
     ends: BTreeMap<Option<Hash>, ArchiveEnd>,
     /// Whether this registry runs an archiver for a chain that already exists.
-    is_expected: bool,
+    expects_report: bool,
     /// The operator's last request to disown a timeline. It is kept while an archive still ends on
     /// that timeline.
-    disowning: Option<(Epoch, DisownProgress)>,
+    disown_request: Option<(Epoch, DisownProgress)>,
 }
 
 /// The state of an operator's request to disown a timeline.
@@ -42,24 +42,24 @@ enum DisownProgress {
     Refused,
 }
 
-impl Archives {
+impl ArchiveReports {
     /// Creates the state without any report. `expects_report` says whether this registry runs an
     /// archiver for a chain that already exists.
     pub(crate) fn new(expects_report: bool) -> Self {
         Self {
-            is_expected: expects_report,
+            expects_report,
             ..Self::default()
         }
     }
 
     /// Returns whether this registry runs an archiver, and no archiver has reported yet.
-    pub(crate) fn is_unread(&self) -> bool {
-        self.is_expected && self.ends.is_empty()
+    pub(crate) fn lacks_first_report(&self) -> bool {
+        self.expects_report && self.ends.is_empty()
     }
 
     /// Returns whether starting nodes should still wait for the archiver's first report.
-    pub(crate) fn is_awaited(&self, now: Now) -> bool {
-        self.is_unread() && now < ARCHIVE_TIMEOUT
+    pub(crate) fn awaits_first_report(&self, now: Now) -> bool {
+        self.lacks_first_report() && now < ARCHIVE_TIMEOUT
     }
 
     /// Records where the archive at a location ends.
@@ -69,32 +69,32 @@ impl Archives {
         }
 
         // A request to disown a timeline is complete once no archive ends on that timeline.
-        self.disowning = self
-            .disowning
+        self.disown_request = self
+            .disown_request
             .filter(|(timeline, _)| self.any_ends_on(*timeline));
     }
 
     /// Records the operator's request to disown a timeline.
     pub(crate) fn disown(&mut self, timeline: Epoch) {
-        self.disowning = Some((timeline, DisownProgress::Requested));
+        self.disown_request = Some((timeline, DisownProgress::Requested));
     }
 
     /// Refuses the request to disown a timeline, because an archiver has seen that timeline grow.
     pub(crate) fn refuse_disown(&mut self, timeline: Epoch) {
-        if self.disowned() == Some(timeline) {
-            self.disowning = Some((timeline, DisownProgress::Refused));
+        if self.timeline_to_disown() == Some(timeline) {
+            self.disown_request = Some((timeline, DisownProgress::Refused));
         }
     }
 
     /// Returns the timeline that the archivers are to mark as disowned.
-    pub(crate) fn disowned(&self) -> Option<Epoch> {
-        let (timeline, progress) = self.disowning?;
+    pub(crate) fn timeline_to_disown(&self) -> Option<Epoch> {
+        let (timeline, progress) = self.disown_request?;
         (progress == DisownProgress::Requested).then_some(timeline)
     }
 
     /// Returns the timeline that was not disowned because it still grew.
-    pub(crate) fn growing(&self) -> Option<Epoch> {
-        let (timeline, progress) = self.disowning?;
+    pub(crate) fn growing_timeline(&self) -> Option<Epoch> {
+        let (timeline, progress) = self.disown_request?;
         (progress == DisownProgress::Refused).then_some(timeline)
     }
 
@@ -113,13 +113,13 @@ impl Archives {
     }
 
     /// Returns the height at which the nodes and an archive have different blocks.
-    pub(crate) fn fork(&self) -> Option<Height> {
+    pub(crate) fn fork_height(&self) -> Option<Height> {
         self.ends.values().find_map(|end| end.fork)
     }
 
     /// Returns the archived certificates that the registry passes on to a validator without
     /// verifying or storing them: those of a later epoch, and those of the other side of a fork.
-    pub(crate) fn unverified(
+    pub(crate) fn unverified_certificates(
         &self,
         chain: &TrackedChain,
         key: &PublicKey,

@@ -20,8 +20,8 @@ use crate::{
     kernel::membership::chain::TrackedChain,
     mutant,
     types::{
-        effect::Output,
-        stored::{Certified, EpochEnd, Write},
+        effect::TurnOutput,
+        stored::{EpochEnd, HighestCertificate, StoreWrite},
     },
 };
 
@@ -31,7 +31,7 @@ const WRITE_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Why a node's head is not a block of the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Contradiction {
+pub(crate) enum HeadContradiction {
     /// The block is above the base of a forced or restart record, so an operator gave it up.
     Abandoned,
     /// The block has a valid certificate, which old copies or retired keys must have signed.
@@ -40,30 +40,33 @@ pub(crate) enum Contradiction {
 
 /// The highest certificate of the chain, and the end of each earlier epoch.
 #[derive(Clone, Debug)]
-pub(crate) struct Certificates {
-    highest: Option<Certified>,
+pub(crate) struct EpochCertificates {
+    highest: Option<HighestCertificate>,
     /// Whether the store holds the current value of `highest`.
-    is_stored: bool,
+    is_highest_stored: bool,
     /// The earliest time at which `highest` may be written again.
-    next_write: Now,
-    ends: BTreeMap<Epoch, EpochEnd>,
+    next_write_at: Now,
+    epoch_ends: BTreeMap<Epoch, EpochEnd>,
     /// Ended epochs whose last certificate is unconfirmed, each with the nodes that have answered.
-    wanted: BTreeMap<Epoch, BTreeSet<PublicKey>>,
+    unconfirmed_ends: BTreeMap<Epoch, BTreeSet<PublicKey>>,
     /// Every ended epoch below this one has been examined for an unconfirmed end.
-    reviewed: Epoch,
+    examined_up_to: Epoch,
     /// Trusted nodes whose last heartbeat contradicts the chain.
-    contradictions: BTreeMap<PublicKey, Contradiction>,
+    contradictions: BTreeMap<PublicKey, HeadContradiction>,
 }
 
-impl Certificates {
-    pub(crate) fn restored(highest: Option<Certified>, ends: BTreeMap<Epoch, EpochEnd>) -> Self {
+impl EpochCertificates {
+    pub(crate) fn restored(
+        highest: Option<HighestCertificate>,
+        ends: BTreeMap<Epoch, EpochEnd>,
+    ) -> Self {
         Self {
             highest,
-            is_stored: true,
-            next_write: Now::ZERO,
-            ends,
-            wanted: BTreeMap::new(),
-            reviewed: Epoch(0),
+            is_highest_stored: true,
+            next_write_at: Now::ZERO,
+            epoch_ends: ends,
+            unconfirmed_ends: BTreeMap::new(),
+            examined_up_to: Epoch(0),
             contradictions: BTreeMap::new(),
         }
     }
@@ -75,13 +78,13 @@ impl Certificates {
     }
 
     /// Returns the highest known certificate of one epoch.
-    pub(crate) fn of(&self, epoch: Epoch) -> Option<&CommitCertificate> {
+    pub(crate) fn highest_of_epoch(&self, epoch: Epoch) -> Option<&CommitCertificate> {
         let highest_if_in_epoch = self
             .highest
             .iter()
             .map(|highest| &highest.certificate)
             .filter(|certificate| certificate.epoch == epoch);
-        let epoch_end = self.ends.get(&epoch).map(|end| &end.certificate);
+        let epoch_end = self.epoch_ends.get(&epoch).map(|end| &end.certificate);
 
         highest_if_in_epoch
             .chain(epoch_end)
@@ -96,7 +99,7 @@ impl Certificates {
         key: &PublicKey,
     ) -> Option<&CommitCertificate> {
         let ends_newest_first = self
-            .ends
+            .epoch_ends
             .range(chain.timeline()..)
             .rev()
             .map(|(_, end)| &end.certificate);
@@ -108,8 +111,8 @@ impl Certificates {
     }
 
     /// Returns the epochs whose last certificate a node in `node_epoch` should send, newest first.
-    pub(crate) fn wanted_from(&self, key: &PublicKey, node_epoch: Epoch) -> Vec<Epoch> {
-        self.wanted
+    pub(crate) fn ends_to_request_from(&self, key: &PublicKey, node_epoch: Epoch) -> Vec<Epoch> {
+        self.unconfirmed_ends
             .range(..node_epoch)
             .rev()
             .take(FrontierProofs::MAX)
@@ -119,19 +122,19 @@ impl Certificates {
     }
 
     /// Returns how the head in a node's last heartbeat contradicts the chain, if it does.
-    pub(crate) fn contradiction(&self, key: &PublicKey) -> Option<Contradiction> {
+    pub(crate) fn contradiction(&self, key: &PublicKey) -> Option<HeadContradiction> {
         self.contradictions.get(key).copied()
     }
 
     /// Handles the certificates in a trusted node's heartbeat: that of its head, and the epoch ends
     /// that the registry asked for.
-    pub(crate) fn heartbeat(
+    pub(crate) fn on_heartbeat(
         &mut self,
         chain: &TrackedChain,
         key: PublicKey,
         head: Option<CommitCertificate>,
         ends: Vec<CommitCertificate>,
-        out: &mut Output,
+        out: &mut TurnOutput,
     ) {
         for end in ends.into_iter().take(FrontierProofs::MAX) {
             self.on_reported_end(chain, key, end, out);
@@ -145,44 +148,47 @@ impl Certificates {
             None => self.contradictions.remove(&key),
         };
 
-        self.raise(chain, head, out);
+        self.raise_highest(chain, head, out);
     }
 
     /// Starts to ask for the last certificate of the epochs that have ended since the last call.
-    pub(crate) fn review(&mut self, chain: &TrackedChain) {
-        for (set, successor) in chain.ended_since(self.reviewed) {
+    pub(crate) fn track_ended_epochs(&mut self, chain: &TrackedChain) {
+        for (set, successor) in chain.ended_since(self.examined_up_to) {
             // If a recovery ended the epoch, its record proves the end without a certificate.
             let ended_by_block = successor.record.kind.is_planned();
-            let is_end_confirmed = self.ends.get(&set.epoch()).is_some_and(|end| end.is_last);
+            let is_end_confirmed = self
+                .epoch_ends
+                .get(&set.epoch())
+                .is_some_and(|end| end.is_last);
             if ended_by_block && !is_end_confirmed {
-                self.wanted.entry(set.epoch()).or_default();
+                self.unconfirmed_ends.entry(set.epoch()).or_default();
             }
         }
-        self.reviewed = chain.validators.epoch();
+        self.examined_up_to = chain.validators.epoch();
     }
 
     /// Makes `certificate` the highest one if it is valid and higher. Then stores the highest
     /// certificate, at most once per [`WRITE_INTERVAL`].
-    pub(crate) fn raise(
+    pub(crate) fn raise_highest(
         &mut self,
         chain: &TrackedChain,
         certificate: Option<CommitCertificate>,
-        out: &mut Output,
+        out: &mut TurnOutput,
     ) {
         if let Some(certificate) = certificate
             && self.is_valid_and_higher(chain, &certificate)
         {
-            let replaced = self.highest.replace(Certified {
+            let replaced = self.highest.replace(HighestCertificate {
                 timeline: chain.timeline(),
                 certificate,
             });
-            self.is_stored = false;
+            self.is_highest_stored = false;
 
             // If the replaced certificate belongs to an ended epoch, keep it as the provisional end
             // of that epoch, until the nodes report the true one.
-            if let Some(Certified { certificate, .. }) = replaced
+            if let Some(HighestCertificate { certificate, .. }) = replaced
                 && certificate.epoch < chain.validators.epoch()
-                && !self.ends.contains_key(&certificate.epoch)
+                && !self.epoch_ends.contains_key(&certificate.epoch)
             {
                 let provisional_end = EpochEnd {
                     certificate,
@@ -193,13 +199,13 @@ impl Certificates {
         }
 
         if let Some(highest) = &self.highest
-            && !self.is_stored
-            && out.at.now >= self.next_write
+            && !self.is_highest_stored
+            && out.at.now >= self.next_write_at
             && !mutant!(CertificateNotStored)
         {
-            out.persist(Write::Certified(highest.clone()));
-            self.is_stored = true;
-            self.next_write = out.at.now + WRITE_INTERVAL;
+            out.persist(StoreWrite::HighestCertificate(highest.clone()));
+            self.is_highest_stored = true;
+            self.next_write_at = out.at.now + WRITE_INTERVAL;
         }
     }
 
@@ -222,10 +228,10 @@ impl Certificates {
         chain: &TrackedChain,
         key: PublicKey,
         reported: CommitCertificate,
-        out: &mut Output,
+        out: &mut TurnOutput,
     ) {
         let epoch = reported.epoch;
-        let Some(responders) = self.wanted.get_mut(&epoch) else {
+        let Some(responders) = self.unconfirmed_ends.get_mut(&epoch) else {
             return;
         };
         if !chain.is_certified(&reported) {
@@ -233,12 +239,12 @@ impl Certificates {
         }
 
         responders.insert(key);
-        let is_last = responders.len() >= chain.enough(chain.validators.len());
+        let is_last = responders.len() >= chain.min_credible_reports(chain.validators.len());
         if is_last {
-            self.wanted.remove(&epoch);
+            self.unconfirmed_ends.remove(&epoch);
         }
 
-        let certificate = match self.of(epoch) {
+        let certificate = match self.highest_of_epoch(epoch) {
             Some(known) if known.height >= reported.height => known.clone(),
             _ => reported,
         };
@@ -246,16 +252,16 @@ impl Certificates {
             certificate,
             is_last,
         };
-        if self.ends.get(&epoch) != Some(&end) {
+        if self.epoch_ends.get(&epoch) != Some(&end) {
             self.store_end(end, out);
         }
     }
 
-    fn store_end(&mut self, end: EpochEnd, out: &mut Output) {
+    fn store_end(&mut self, end: EpochEnd, out: &mut TurnOutput) {
         if !mutant!(EpochEndsNotStored) {
-            out.persist(Write::EpochEnd(end.clone()));
+            out.persist(StoreWrite::EpochEnd(end.clone()));
         }
-        self.ends.insert(end.certificate.epoch, end);
+        self.epoch_ends.insert(end.certificate.epoch, end);
     }
 
     /// Returns how a node's head contradicts what the registry knows about the head's epoch.
@@ -263,7 +269,7 @@ impl Certificates {
         &self,
         chain: &TrackedChain,
         head: &CommitCertificate,
-    ) -> Option<Contradiction> {
+    ) -> Option<HeadContradiction> {
         let epoch = head.epoch;
 
         // Put both positions on one timeline, so that only epoch, height and hash are compared.
@@ -283,20 +289,20 @@ impl Certificates {
             .filter(|record| record.number > epoch && record.kind.takes_effect_between_blocks())
             .find(|record| contradicts_head(Frontier::new(record.number, record.base_height)));
         if recovery_below_head.is_some_and(|record| record.kind != RecordKind::Recovery) {
-            return Some(Contradiction::Abandoned);
+            return Some(HeadContradiction::Abandoned);
         }
 
         let is_above_end_of_epoch = self
-            .ends
+            .epoch_ends
             .get(&epoch)
             .is_some_and(|end| end.is_last && head.height > end.certificate.height);
         let is_fork = recovery_below_head.is_some()
             || is_above_end_of_epoch
             || self
-                .of(epoch)
+                .highest_of_epoch(epoch)
                 .is_some_and(|known| contradicts_head(known.into()));
 
         // Only a valid certificate proves a fork. Verifying it is costly, so it comes last.
-        (is_fork && chain.is_certified(head)).then_some(Contradiction::Fork)
+        (is_fork && chain.is_certified(head)).then_some(HeadContradiction::Fork)
     }
 }

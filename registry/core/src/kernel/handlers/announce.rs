@@ -15,41 +15,41 @@ use super::misconduct;
 use crate::{
     Now,
     kernel::{
-        nodes::liveness::{LivenessVerdict, Verdicts},
+        nodes::liveness::{LivenessVerdict, LivenessVerdicts},
         observe::{access, refusals},
         state::KernelState,
     },
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, Output},
-        node::{Leaving, NodeRecord},
-        rights::Standing,
+        effect::{Effect, TurnOutput},
+        node::{DepartureKind, NodeRecord},
+        rights::SeatApproval,
     },
 };
 
 /// What was last announced, so that only changes lead to events and effects.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Announced {
-    states: BTreeMap<NodeId, NodeState>,
+pub(crate) struct LastAnnouncement {
+    node_states: BTreeMap<NodeId, NodeState>,
     /// Whether the runtime refused to start nodes.
     cannot_heal: bool,
     /// When the core asked to be woken for its next turn.
     wake_at: Option<Now>,
     /// The number of nodes in each state.
-    counts: Option<BTreeMap<NodeState, usize>>,
+    nodes_per_state: Option<BTreeMap<NodeState, usize>>,
 }
 
 /// Compares the state with what was last announced, and emits events for the differences.
 pub(crate) struct Announcer<'a> {
     pub(crate) state: &'a mut KernelState,
-    pub(crate) last: &'a mut Announced,
-    pub(crate) out: &'a mut Output,
+    pub(crate) last_announced: &'a mut LastAnnouncement,
+    pub(crate) out: &'a mut TurnOutput,
 }
 
 impl Announcer<'_> {
     /// Emits the events, and returns the liveness verdicts on which they are based.
-    pub(crate) fn announce(&mut self) -> Verdicts {
-        let verdicts = self.state.verdicts(self.out.at.now);
+    pub(crate) fn announce(&mut self) -> LivenessVerdicts {
+        let verdicts = self.state.liveness_verdicts(self.out.at.now);
 
         self.announce_node_states(&verdicts);
         self.announce_missing_votes(&verdicts);
@@ -60,22 +60,22 @@ impl Announcer<'_> {
     }
 
     /// Asks to be woken at the earliest time at which a verdict can change without a new report.
-    pub(crate) fn schedule(&mut self, verdicts: &Verdicts) {
+    pub(crate) fn schedule_wake_up(&mut self, verdicts: &LivenessVerdicts) {
         let wake_at = verdicts
             .values()
             .filter_map(|verdict| verdict.deadline)
             .min();
-        if self.last.wake_at != wake_at {
-            self.last.wake_at = wake_at;
+        if self.last_announced.wake_at != wake_at {
+            self.last_announced.wake_at = wake_at;
             self.out.push(Effect::WakeAt(wake_at));
         }
     }
 
     /// Reports each node whose state has changed, and the number of nodes in each state.
-    fn announce_node_states(&mut self, verdicts: &Verdicts) {
+    fn announce_node_states(&mut self, verdicts: &LivenessVerdicts) {
         let now = self.out.at.now;
-        self.last
-            .states
+        self.last_announced
+            .node_states
             .retain(|label, _| verdicts.contains_key(label));
 
         let mut nodes_per_state = BTreeMap::<NodeState, usize>::new();
@@ -88,15 +88,19 @@ impl Announcer<'_> {
                 self.state.fleet.note_health(&node.record, is_healthy, now);
             }
 
-            let previous_state = self.last.states.insert(label.clone(), verdict.state);
+            let previous_state = self
+                .last_announced
+                .node_states
+                .insert(label.clone(), verdict.state);
             if previous_state != Some(verdict.state) {
                 self.announce_state_change(label.clone(), verdict, previous_state);
             }
         }
 
-        if self.last.counts.as_ref() != Some(&nodes_per_state) {
-            self.out.push(Effect::States(nodes_per_state.clone()));
-            self.last.counts = Some(nodes_per_state);
+        if self.last_announced.nodes_per_state.as_ref() != Some(&nodes_per_state) {
+            self.out
+                .push(Effect::PublishNodeCounts(nodes_per_state.clone()));
+            self.last_announced.nodes_per_state = Some(nodes_per_state);
         }
     }
 
@@ -126,7 +130,7 @@ impl Announcer<'_> {
     }
 
     /// Reports the validators whose votes have stopped arriving, or are arriving again.
-    fn announce_missing_votes(&mut self, verdicts: &Verdicts) {
+    fn announce_missing_votes(&mut self, verdicts: &LivenessVerdicts) {
         let now = self.out.at.now;
         for change in misconduct::review_votes(self.state, now, verdicts) {
             let node = change.label;
@@ -145,14 +149,14 @@ impl Announcer<'_> {
     fn note_new_epoch(&mut self) {
         let chain = self.state.membership.chain();
         let epoch = chain.map_or(Epoch(0), |chain| chain.validators.epoch());
-        let (previous_epoch, _) = self.state.membership.entered();
+        let (previous_epoch, _) = self.state.membership.epoch_first_seen();
         if epoch == previous_epoch {
             return;
         }
 
         // Remember the current head: a higher one will show that the epoch has finalised a block.
         let head = self.state.head(self.out.at.now);
-        self.state.membership.set_entered(epoch, head);
+        self.state.membership.set_epoch_first_seen(epoch, head);
         self.remove_expelled();
     }
 
@@ -169,8 +173,8 @@ impl Announcer<'_> {
 
         for old_record in expelled {
             let record = NodeRecord {
-                standing: Standing::Revoked,
-                leaving: Some(Leaving::Delete),
+                approval: SeatApproval::Revoked,
+                leaving: Some(DepartureKind::Delete),
                 ..old_record.clone()
             };
             if record != old_record {
@@ -185,11 +189,11 @@ impl Announcer<'_> {
 
     /// Reports that the runtime has become unable to start nodes, or is able to again.
     fn announce_runtime_refusal(&mut self) {
-        let fault = refusals::shown(self.state);
-        if self.last.cannot_heal == fault.is_some() {
+        let fault = refusals::refusal_to_show(self.state);
+        if self.last_announced.cannot_heal == fault.is_some() {
             return;
         }
-        self.last.cannot_heal = fault.is_some();
+        self.last_announced.cannot_heal = fault.is_some();
 
         let event = match fault {
             Some(fault) => ClusterEvent::CannotHeal {
@@ -223,7 +227,7 @@ pub(crate) fn find_leader(state: &KernelState, now: Now) -> Option<NodeId> {
         .nodes
         .all()
         .values()
-        .filter_map(|node| node.live.beat.as_ref())
+        .filter_map(|node| node.volatile.last_heartbeat.as_ref())
         .filter(|(received_at, _)| state.is_recent_report(*received_at, now))
         .filter(|(_, heartbeat)| heartbeat.leader.is_some())
         .max_by_key(|(received_at, heartbeat)| (heartbeat.height, *received_at));

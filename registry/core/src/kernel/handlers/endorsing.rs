@@ -11,11 +11,11 @@ use crate::{
     kernel::{membership::chain::TrackedChain, state::KernelState},
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, Output},
+        effect::{Effect, TurnOutput},
         endorsements::{EXTRA_ENDORSEMENTS, Endorsements},
         owner_refusal::OwnerRefusal,
         refusal::CallRefusal,
-        stored::Write,
+        stored::StoreWrite,
     },
 };
 
@@ -23,7 +23,7 @@ use crate::{
 pub(crate) fn submit(
     state: &mut KernelState,
     request: EndorsementRequest,
-    out: &mut Output,
+    out: &mut TurnOutput,
 ) -> Result<Notice, CallRefusal> {
     let chain = state.membership.chain().ok_or(CallRefusal::StillForming)?;
 
@@ -40,9 +40,9 @@ pub(crate) fn submit(
         forget_obsolete(chain, &mut updated);
 
         // Every change costs a write, so it counts against the rate limit of unregistered keys.
-        state.nodes.count_unknown(out.at.now, false)?;
+        state.nodes.check_rate_of_unknown_key(out.at.now, false)?;
 
-        out.persist(Write::Endorsements(updated.clone()));
+        out.persist(StoreWrite::Endorsements(updated.clone()));
         state.endorsements = updated;
         out.event(&event);
         out.push(Effect::NotifyStreams);
@@ -139,7 +139,8 @@ fn revoke(
 
     let node_key = revocation.node;
     if !endorsements.is_revoked(owner, &node_key) {
-        let revocation_count = owner.revoked.len() + endorsements.unrecorded(owner).count();
+        let revocation_count =
+            owner.revoked.len() + endorsements.unrecorded_revocations(owner).count();
         if revocation_count >= MAX_REVOKED {
             let owner = owner.name.clone();
             return Err(OwnerFault::TooManyRevoked { owner }.into());

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use crate::{
     kernel::{progress::HeadReports, state::KernelState},
-    types::effect::Output,
+    types::effect::TurnOutput,
 };
 
 /// Checks whether the chain has halted or resumed, and logs an event if so.
-pub(crate) fn review(state: &mut KernelState, out: &mut Output) {
+pub(crate) fn review(state: &mut KernelState, out: &mut TurnOutput) {
     let Some(chain) = state.membership.chain() else {
         return;
     };
@@ -17,7 +17,7 @@ pub(crate) fn review(state: &mut KernelState, out: &mut Output) {
     let validators = &chain.validators;
 
     let reported_head = state.head(now);
-    let head = match state.certified() {
+    let head = match state.highest_certificate() {
         Some(certificate) => reported_head.max(certificate.height),
         None => reported_head,
     };
@@ -26,7 +26,9 @@ pub(crate) fn review(state: &mut KernelState, out: &mut Output) {
         .members()
         .iter()
         .filter_map(|member| state.nodes.by_key(&member.public_key))
-        .filter(|node| node.live.beat.is_some() || node.live.called_before)
+        .filter(|node| {
+            node.volatile.last_heartbeat.is_some() || node.volatile.earlier_process_has_called
+        })
         .count();
 
     // A heartbeat gives the age of the last commit when it was sent, so add the heartbeat's age.
@@ -34,7 +36,7 @@ pub(crate) fn review(state: &mut KernelState, out: &mut Output) {
         .nodes
         .all()
         .values()
-        .filter_map(|node| node.live.beat.as_ref())
+        .filter_map(|node| node.volatile.last_heartbeat.as_ref())
         .filter(|(_, heartbeat)| heartbeat.height >= head)
         .filter_map(|(received_at, heartbeat)| {
             let age_when_sent = Duration::from_millis(heartbeat.last_commit_age_ms?);
@@ -61,11 +63,11 @@ pub(crate) fn review(state: &mut KernelState, out: &mut Output) {
         origin,
         epoch: validators.epoch(),
         head,
-        is_heard: reported_head > origin.height(),
+        validators_report_block: reported_head > origin.height(),
         has_quorum_started: started_validators >= validators.quorum(),
-        decided: last_commit_age,
-        interval: timings.heartbeat_interval,
-        limit: chain_threshold.max(min_threshold),
+        last_commit_age,
+        heartbeat_interval: timings.heartbeat_interval,
+        halt_threshold: chain_threshold.max(min_threshold),
     };
-    state.progress.review(&reports, out);
+    state.chain_progress.review(&reports, out);
 }

@@ -16,24 +16,24 @@ use axolotl_common::{
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
-use super::records::Records;
+use super::records::EpochRecordHandler;
 use crate::{
     MAX_REPORTED_PEERS, MAX_TEXT_LEN,
     kernel::{
-        membership::Source,
+        membership::NewRecordSource,
         observe::{fences, snapshot},
         recovery::{ClusterView, Recovery, RecoveryStep, RecoveryWrite},
         settings::CoreSettings,
         state::KernelState,
     },
     types::{
-        call::{CallError, Signed},
+        call::{CallError, VerifiedCaller},
         cluster_event::ClusterEvent,
-        effect::{Effect, Output},
-        milestone::Milestone,
-        plan::{Recovering, SeatChange},
+        effect::{Effect, TurnOutput},
+        milestone::RecoveryMilestone,
+        plan::{RecoveryProgress, SeatChange},
         refusal::{CallRefusal, RecoveryRefusal, RequestFieldFault},
-        stored::{StartRecord, Write},
+        stored::{StartRecord, StoreWrite},
     },
 };
 
@@ -42,29 +42,29 @@ const MAX_STEPS_PER_TURN: usize = 300;
 
 /// The parts of a recovery's status whose change is worth a line in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Progress {
+pub(crate) struct LoggedRecoveryProgress {
     phase: RecoveryPhase,
     /// The code of the status summary.
-    reason: String,
+    reason_code: String,
     ballot: Option<String>,
     survivors: usize,
 }
 
 /// Recovers from a lost quorum, and handles what nodes and operators report about it.
-pub(crate) struct Healing<'a> {
+pub(crate) struct RecoveryHandler<'a> {
     pub(crate) state: &'a mut KernelState,
     pub(crate) recovery: &'a mut Recovery,
     /// The progress that was last logged.
-    pub(crate) logged: &'a mut Option<Progress>,
+    pub(crate) last_logged: &'a mut Option<LoggedRecoveryProgress>,
     /// Whether the runtime responds. If not, the exits that it last reported prove nothing.
-    pub(crate) runtime_answers: bool,
+    pub(crate) is_runtime_responding: bool,
     pub(crate) settings: &'a CoreSettings,
-    pub(crate) out: &'a mut Output,
+    pub(crate) out: &'a mut TurnOutput,
 }
 
-impl Healing<'_> {
-    fn records(&mut self) -> Records<'_> {
-        Records {
+impl RecoveryHandler<'_> {
+    fn records(&mut self) -> EpochRecordHandler<'_> {
+        EpochRecordHandler {
             state: self.state,
             settings: self.settings,
             out: self.out,
@@ -78,9 +78,9 @@ impl Healing<'_> {
         action: impl FnOnce(&mut Recovery, &ClusterView<'_>) -> R,
     ) -> Option<R> {
         let now = self.out.at.now;
-        let fence = fences::outdated(self.state, now).or_else(|| self.state.lapsed(now));
-        let mut view = snapshot::seen(self.state, now, fence)?;
-        view.exits_proven &= self.runtime_answers;
+        let fence = fences::outdated_store(self.state, now).or_else(|| self.state.lease_fence(now));
+        let mut view = snapshot::recovery_view(self.state, now, fence)?;
+        view.exits_prove_quorum_loss &= self.is_runtime_responding;
         Some(action(self.recovery, &view))
     }
 
@@ -96,7 +96,7 @@ impl Healing<'_> {
                     self.queue_directives(directives);
                     break;
                 }
-                Some(RecoveryStep::Rest) | None => break,
+                Some(RecoveryStep::Wait) | None => break,
             }
         }
 
@@ -109,33 +109,37 @@ impl Healing<'_> {
     fn publish_to_planner(&mut self) {
         let is_open = self.recovery.is_open();
         let locked_members = if is_open {
-            self.with_cluster_view(|recovery, view| recovery.locked_members(view))
+            self.with_cluster_view(|recovery, view| recovery.members_of_locked_record(view))
         } else {
             None
         };
 
         // For the planner, a recovery is still in progress in the phase after its record is signed.
-        let recovering = match self.recovery.shown() {
+        let recovering = match self.recovery.status() {
             Some(status) if is_open || status.phase == RecoveryPhase::Recorded => {
-                Some(Recovering {
+                Some(RecoveryProgress {
                     phase: status.phase,
                     summary: status.summary.clone(),
-                    locked: locked_members.unwrap_or_default(),
+                    locked_record_members: locked_members.unwrap_or_default(),
                 })
             }
             // Not every step of an open recovery sets a status, so keep the previous one.
-            None if is_open => self.state.recovering.clone(),
+            None if is_open => self.state.recovery_in_progress.clone(),
             _ => None,
         };
 
-        let new_locked = recovering.as_ref().map(|new| &new.locked);
-        let old_locked = self.state.recovering.as_ref().map(|old| &old.locked);
+        let new_locked = recovering.as_ref().map(|new| &new.locked_record_members);
+        let old_locked = self
+            .state
+            .recovery_in_progress
+            .as_ref()
+            .map(|old| &old.locked_record_members);
         if new_locked != old_locked {
             self.out.push(Effect::Replan);
         }
-        self.state.recovering = recovering;
+        self.state.recovery_in_progress = recovering;
 
-        let provenance = self.recovery.memory().ledger.provenance;
+        let provenance = self.recovery.durable().ballot_state.provenance;
         if self.state.provenance != provenance {
             self.state.provenance = provenance;
             self.out.push(Effect::Replan);
@@ -144,17 +148,17 @@ impl Healing<'_> {
 
     /// Logs the recovery's status, if it has changed since it was last logged.
     fn log_progress(&mut self) {
-        let Some(status) = self.recovery.shown() else {
-            *self.logged = None;
+        let Some(status) = self.recovery.status() else {
+            *self.last_logged = None;
             return;
         };
-        let progress = Progress {
+        let progress = LoggedRecoveryProgress {
             phase: status.phase,
-            reason: status.summary.code.clone(),
+            reason_code: status.summary.code.clone(),
             ballot: status.ballot.clone(),
             survivors: status.survivors,
         };
-        if self.logged.as_ref() == Some(&progress) {
+        if self.last_logged.as_ref() == Some(&progress) {
             return;
         }
 
@@ -168,50 +172,54 @@ impl Healing<'_> {
             RecoveryPhase::Probing | RecoveryPhase::Waiting
         );
         let has_new_phase_or_reason = self
-            .logged
+            .last_logged
             .as_ref()
-            .is_none_or(|logged| logged.phase != status.phase || logged.reason != *reason);
+            .is_none_or(|logged| logged.phase != status.phase || logged.reason_code != *reason);
         if has_no_milestone && has_new_phase_or_reason && reason != AWAITING_HEARTBEATS {
             tracing::info!(phase, reason, "recovery: {summary}");
         } else {
             tracing::info!(phase, reason, minor = true, "recovery: {summary}");
         }
 
-        *self.logged = Some(progress);
+        *self.last_logged = Some(progress);
     }
 
     /// Persists a change, applies it to the recovery, and reports it as an event.
-    fn perform_write(&mut self, change: RecoveryWrite, milestone: Milestone) {
+    fn perform_write(&mut self, change: RecoveryWrite, milestone: RecoveryMilestone) {
         let membership = &mut self.state.membership;
         let Some(chain) = membership.chain() else {
             return;
         };
 
         match &change {
-            RecoveryWrite::Ledger(ledger) => self.out.persist(Write::Ledger(ledger.clone())),
-            RecoveryWrite::Statement(signed) => self.out.persist(Write::Statement(signed.clone())),
-            RecoveryWrite::Adopt(signed) => {
-                membership.add((**signed).clone(), Source::Reported, self.out);
+            RecoveryWrite::Ballots(ledger) => {
+                self.out.persist(StoreWrite::BallotState(ledger.clone()));
             }
-            RecoveryWrite::Carried(signed) => {
-                membership.add((**signed).clone(), Source::AdoptedBlock, self.out);
+            RecoveryWrite::Statement(signed) => {
+                self.out.persist(StoreWrite::Statement(signed.clone()));
             }
-            RecoveryWrite::Record {
+            RecoveryWrite::ReportedRecord(signed) => {
+                membership.add_record((**signed).clone(), NewRecordSource::Reported, self.out);
+            }
+            RecoveryWrite::RecordInAdoptedBlock(signed) => {
+                membership.add_record((**signed).clone(), NewRecordSource::AdoptedBlock, self.out);
+            }
+            RecoveryWrite::SignRecord {
                 ballot,
                 draft,
                 acknowledgements,
             } => {
                 let signed_draft = self
                     .settings
-                    .sign(&chain.message_of(draft), (**draft).clone());
+                    .sign(&chain.bytes_to_sign(draft), (**draft).clone());
                 let signed = SignedRecord {
                     acknowledgements: acknowledgements.clone(),
-                    approvals: self.recovery.memory().ledger.approvals.clone(),
+                    approvals: self.recovery.durable().ballot_state.approvals.clone(),
                     ..signed_draft
                 };
-                membership.add(signed, Source::Recovery(*ballot), self.out);
+                membership.add_record(signed, NewRecordSource::Recovery(*ballot), self.out);
             }
-            RecoveryWrite::Propose { members } => {
+            RecoveryWrite::RenumberEpoch { members } => {
                 self.records()
                     .propose(members.clone(), SeatChange::Renumbered);
             }
@@ -227,14 +235,14 @@ impl Healing<'_> {
         for (key, directive) in directives {
             if let Some(node) = self.state.nodes.by_key(&key) {
                 let label = node.record.label.clone();
-                self.state.nodes.order(&label, directive);
+                self.state.nodes.queue_directive(&label, directive);
             }
         }
         self.out.push(Effect::NotifyStreams);
     }
 
     /// Handles a node's answer to a directive about a recovery.
-    pub(crate) fn hear(
+    pub(crate) fn on_node_answer(
         &mut self,
         label: &NodeId,
         key: PublicKey,
@@ -242,7 +250,7 @@ impl Healing<'_> {
         refusal: Option<Notice>,
     ) {
         if let Some(successor) = answer.successor.take() {
-            self.records().succeeded(key, *successor);
+            self.records().on_successor_record(key, *successor);
         }
         let Some(chain) = self.state.membership.chain() else {
             return;
@@ -250,7 +258,7 @@ impl Healing<'_> {
 
         let epochs = chain.epochs();
         let now = self.out.at.now;
-        for fault in self.recovery.take(&epochs, key, answer, refusal, now) {
+        for fault in self.recovery.on_answer(&epochs, key, answer, refusal, now) {
             tracing::warn!(node = %label, code = fault.code(), "{label} sent an invalid response: {fault}");
         }
         self.out.push(Effect::Recover);
@@ -258,12 +266,12 @@ impl Healing<'_> {
 
     /// Handles `POST /recover`: an operator's decision to accept data loss, or to take over from a
     /// lost registry. `new_start_id` is used if the decision needs a new registry start.
-    pub(crate) fn grant(
+    pub(crate) fn on_operator_decision(
         &mut self,
         request: &RecoverRequest,
         new_start_id: StartId,
     ) -> Result<Notice, CallError> {
-        let generation = self.state.generation;
+        let generation = self.state.authority_generation;
         let decision = self
             .with_cluster_view(|recovery, view| {
                 let decision = recovery.grant(view, request, new_start_id)?;
@@ -277,26 +285,28 @@ impl Healing<'_> {
 
         // If the decision adds starts, the last of them is this process's new start. The others
         // belong to the registries that it takes over from, and are stored without a time.
-        if let Some(own_start) = decision.starts.last() {
+        if let Some(own_start) = decision.new_starts.last() {
             let wall_ms = self.out.at.wall_ms;
             let start_record = |start: &RegistryStart| StartRecord {
                 counter: start.counter,
                 id: start.id,
                 at_ms: if start == own_start { wall_ms } else { 0 },
             };
-            self.out.persist(Write::TakeOver {
-                starts: decision.starts.iter().map(start_record).collect(),
-                ledger: decision.ledger.clone(),
+            self.out.persist(StoreWrite::TakeOver {
+                starts: decision.new_starts.iter().map(start_record).collect(),
+                ballot_state: decision.ballots.clone(),
             });
 
-            let mut all_starts = self.recovery.memory().starts.clone();
-            all_starts.extend(&decision.starts);
+            let mut all_starts = self.recovery.durable().starts.clone();
+            all_starts.extend(&decision.new_starts);
             all_starts.sort_unstable();
             self.recovery.take_over_as(all_starts);
         } else {
-            self.out.persist(Write::Ledger(decision.ledger.clone()));
+            self.out
+                .persist(StoreWrite::BallotState(decision.ballots.clone()));
         }
-        self.recovery.apply(&RecoveryWrite::Ledger(decision.ledger));
+        self.recovery
+            .apply(&RecoveryWrite::Ballots(decision.ballots));
 
         self.out.push(Effect::NotifyStreams);
         let event = ClusterEvent::Recovery(decision.milestone);
@@ -307,22 +317,24 @@ impl Healing<'_> {
 
     /// Handles `POST /consensus-failure`, a report that a height is not being decided. Returns what
     /// the registry does about it. `signed` is `None` if an operator sent the report.
-    pub(crate) fn failure(
+    pub(crate) fn on_failure_report(
         &mut self,
-        signed: Option<Signed>,
+        signed: Option<VerifiedCaller>,
         report: &ConsensusFailure,
     ) -> Result<Notice, CallError> {
         let now = self.out.at.now;
         let invalid = |field, fault| CallRefusal::Invalid { field, fault };
 
         if let Some(signed) = signed {
-            self.state.nodes.count(now, &signed.key, signed.counter)?;
+            self.state
+                .nodes
+                .check_replay_and_rate(now, &signed.key, signed.counter)?;
             let Some(label) = &report.node_id else {
                 return Err(invalid("node_id", RequestFieldFault::Missing).into());
             };
-            let node = self.state.nodes.speaks_for(&signed.key, label)?;
+            let node = self.state.nodes.check_label(&signed.key, label)?;
             if !self.state.is_trusted(&node.record) {
-                return Ok((&ReportAnswer::Ignored).into());
+                return Ok((&FailureReportAnswer::Ignored).into());
             }
         }
 
@@ -349,12 +361,15 @@ impl Healing<'_> {
         self.out.push(Effect::Replan);
 
         let Some(chain) = self.state.membership.chain() else {
-            return Ok((&ReportAnswer::NoChain).into());
+            return Ok((&FailureReportAnswer::NoChain).into());
         };
         let observed = snapshot::observe(self.state, now, None);
-        let silent_seats = observed.seats.iter().filter(|seat| !seat.condition.votes());
-        let answer = ReportAnswer::Probing {
-            voting: observed.voting(),
+        let silent_seats = observed
+            .seats
+            .iter()
+            .filter(|seat| !seat.condition.is_voting());
+        let answer = FailureReportAnswer::Probing {
+            voting: observed.voting_count(),
             validators: chain.validators.len(),
             quorum: chain.validators.quorum(),
             missing: silent_seats
@@ -363,8 +378,8 @@ impl Healing<'_> {
         };
 
         // Ask every node for a heartbeat now, because the last ones may be several seconds old.
-        self.recovery.report(report.height, now);
-        if self.recovery.take_probe(now) {
+        self.recovery.on_stall_report(report.height, now);
+        if self.recovery.try_reserve_probe(now) {
             self.state.nodes.probe(self.out);
         }
         Ok((&answer).into())
@@ -375,7 +390,7 @@ impl Healing<'_> {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum ReportAnswer {
+pub enum FailureReportAnswer {
     /// Nothing, because there is no chain yet.
     NoChain,
     /// Nothing, because the reporting node has no seat and may not get one.
@@ -393,7 +408,7 @@ pub enum ReportAnswer {
     },
 }
 
-impl fmt::Display for ReportAnswer {
+impl fmt::Display for FailureReportAnswer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoChain => f.write_str("noted; there is no chain yet"),
@@ -426,7 +441,7 @@ impl fmt::Display for ReportAnswer {
 
 /// Returns what `/status` and `/membership` show about a lost quorum. `steps` are the recovery's
 /// latest events, newest first.
-pub(crate) fn shown(recovery: &Recovery, steps: Vec<Event>) -> Option<RecoveryStatus> {
-    let status = recovery.shown()?.clone();
+pub(crate) fn recovery_status(recovery: &Recovery, steps: Vec<Event>) -> Option<RecoveryStatus> {
+    let status = recovery.status()?.clone();
     Some(RecoveryStatus { steps, ..status })
 }

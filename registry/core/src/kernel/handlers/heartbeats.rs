@@ -32,7 +32,7 @@ pub(crate) fn heartbeat(
     key: &PublicKey,
     mut heartbeat: Heartbeat,
 ) -> Result<(), CallRefusal> {
-    let node = state.nodes.speaks_for(key, &heartbeat.node_id)?;
+    let node = state.nodes.check_label(key, &heartbeat.node_id)?;
     access::check_access(state, &node.record)?;
     check_sizes(&heartbeat)?;
     check_is_newest(node, &heartbeat)?;
@@ -54,7 +54,7 @@ pub(crate) fn heartbeat(
     if !lacks_seat && is_first_after_total_silence(state, key, now) {
         state
             .fleet
-            .hands_off(now, state.rules.timings.unhealthy_after);
+            .extend_grace_period(now, state.rules.timings.unhealthy_after);
     }
 
     // A learner that has caught up shows that adding nodes works, which resets that back-off.
@@ -65,7 +65,7 @@ pub(crate) fn heartbeat(
     let at = Moment { now, wall_ms };
     state
         .nodes
-        .report(at, heartbeat, is_caught_up, disk_context);
+        .record_heartbeat(at, heartbeat, is_caught_up, disk_context);
     Ok(())
 }
 
@@ -124,14 +124,14 @@ fn disk_context(
     now: Now,
 ) -> DiskContext {
     let is_trusted_on_same_disk = |node: &&Node| {
-        let Some((received_at, other)) = &node.live.beat else {
+        let Some((received_at, other)) = &node.volatile.last_heartbeat else {
             return false;
         };
         let is_same_disk = other
             .resources
             .zip(heartbeat.resources)
             .is_some_and(|(others, senders)| disk::is_same_disk(&others, &senders));
-        state.rules.is_news(*received_at, now) && is_same_disk && state.is_trusted(&node.record)
+        state.rules.is_recent(*received_at, now) && is_same_disk && state.is_trusted(&node.record)
     };
     let nodes_on_disk: Vec<&Node> = state
         .nodes
@@ -143,22 +143,22 @@ fn disk_context(
     let neighbour_growth = nodes_on_disk
         .iter()
         .filter(|node| node.record.label != sender.record.label)
-        .filter_map(|node| node.live.disk.growth())
-        .map(|growth| growth.data)
+        .filter_map(|node| node.volatile.disk_trend.growth())
+        .map(|growth| growth.data_bytes_per_day)
         .fold(0, u64::saturating_add);
     let is_shared = state.rules.shares_disk && state.fleet.managed_of(&sender.record).is_some();
 
     DiskContext {
         window: state.rules.disk_forecast_window,
-        limit: state.disk_limit(&sender.record),
-        is_fetching: nodes_on_disk.iter().any(|node| node.live.is_fetching),
-        neighbour_growth: is_shared.then_some(neighbour_growth),
+        data_limit_bytes: state.disk_limit(&sender.record),
+        is_fetching: nodes_on_disk.iter().any(|node| node.volatile.is_fetching),
+        neighbour_bytes_per_day: is_shared.then_some(neighbour_growth),
     }
 }
 
 /// Returns whether the node with `key` is overdue, and no validator has reported recently either.
 fn is_first_after_total_silence(state: &KernelState, key: &PublicKey, now: Now) -> bool {
-    let last_seen_at = |key: &PublicKey| state.nodes.by_key(key)?.live.heard;
+    let last_seen_at = |key: &PublicKey| state.nodes.by_key(key)?.volatile.last_seen_at;
     let is_overdue = |seen_at: Now| !state.is_recent_report(seen_at, now);
     if !last_seen_at(key).is_some_and(is_overdue) {
         return false;

@@ -13,29 +13,29 @@ use axolotl_common::{
 use crate::{
     MAX_NODE_NUMBER, Now,
     kernel::{
-        fleet::{backoff::Urgency, lifecycle::Managed},
+        fleet::{backoff::RestartUrgency, lifecycle::ManagedNode},
         observe::{archives, fences, refusals, snapshot},
         state::KernelState,
     },
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, Output},
+        effect::{Effect, TurnOutput},
         instance::{
-            Exit, Instance, InstanceOrigin, ListedInstance, ManagedRecord, RuntimeChange,
+            Instance, InstanceExit, InstanceOrigin, ListedInstance, ManagedRecord, RuntimeChange,
             RuntimeCommand, SpawnSpec,
         },
-        plan::Need,
-        reason::{Removal, Stop},
+        plan::SpawnReason,
+        reason::{DeliberateStop, RemovalReason},
     },
 };
 
 /// Starts and stops instances, and records their exits.
-pub(crate) struct Instances<'a> {
+pub(crate) struct InstanceHandler<'a> {
     pub(crate) state: &'a mut KernelState,
-    pub(crate) out: &'a mut Output,
+    pub(crate) out: &'a mut TurnOutput,
 }
 
-impl Instances<'_> {
+impl InstanceHandler<'_> {
     /// Records the nodes of the genesis as managed, so that the planner starts them. Does nothing
     /// unless the store is new, and there is no sign of an existing chain.
     pub(crate) fn bootstrap(&mut self) {
@@ -58,39 +58,39 @@ impl Instances<'_> {
 
     /// Applies a change that the runtime reports. An instance that has started counts as running
     /// from `running_since`.
-    pub(crate) fn changed(&mut self, change: RuntimeChange, running_since: Now) {
+    pub(crate) fn on_runtime_change(&mut self, change: RuntimeChange, running_since: Now) {
         let fleet = &self.state.fleet;
         match change {
             RuntimeChange::Started(listed) => {
                 // The report of a start may arrive late, and must not cancel a stop in progress.
                 let is_stopping = fleet
-                    .current(&listed.instance.node, &listed.instance.token)
-                    .is_some_and(Managed::is_stopping);
+                    .managed_with_token(&listed.instance.node, &listed.instance.token)
+                    .is_some_and(ManagedNode::is_stopping);
                 if !is_stopping && !fleet.is_stale(&listed) {
-                    self.runs(listed, running_since);
+                    self.on_running(listed, running_since);
                 }
             }
             RuntimeChange::Signalled { node, token } => {
-                if fleet.current(&node, &token).is_some() {
-                    self.state.fleet.signalled(&node, self.out.at.now);
+                if fleet.managed_with_token(&node, &token).is_some() {
+                    self.state.fleet.note_signalled(&node, self.out.at.now);
                 }
             }
             RuntimeChange::Ended { node, token, exit } => {
                 // Do not count the exit twice if a listing has already shown it.
                 let is_running = fleet
-                    .current(&node, &token)
-                    .is_some_and(Managed::is_running);
+                    .managed_with_token(&node, &token)
+                    .is_some_and(ManagedNode::is_running);
                 if is_running {
-                    self.ended(&node, exit);
+                    self.on_exit(&node, exit);
                 }
             }
             RuntimeChange::Removed { node, token } => self.on_instance_deleted(&node, &token),
             RuntimeChange::Blocked { node, token, fault } => {
-                if fleet.current(&node, &token).is_some() {
-                    self.state.fleet.blocked(&node, fault, self.out.at.now);
+                if fleet.managed_with_token(&node, &token).is_some() {
+                    self.state.fleet.note_blocked(&node, fault, self.out.at.now);
                 }
             }
-            RuntimeChange::Look => {}
+            RuntimeChange::Relist => {}
         }
     }
 
@@ -103,8 +103,8 @@ impl Instances<'_> {
     ) -> Option<RuntimeCommand> {
         let managed = self.state.fleet.managed().get(label)?;
         let are_starts_forbidden =
-            self.state.fleet.is_shut_down() || fences::other_chain(self.state).is_some();
-        if are_starts_forbidden || managed.is_running() || !managed.is_wanted() {
+            self.state.fleet.is_shut_down() || fences::existing_chain(self.state).is_some();
+        if are_starts_forbidden || managed.is_running() || !managed.should_run() {
             return None;
         }
 
@@ -123,7 +123,7 @@ impl Instances<'_> {
         let zones = if home.is_some() {
             Vec::new()
         } else {
-            snapshot::zones_for(self.state, label, self.out.at.now)
+            snapshot::zones_for_first_start(self.state, label, self.out.at.now)
         };
         let cordon = self.state.feature_requests.cordon.as_ref();
 
@@ -135,8 +135,8 @@ impl Instances<'_> {
             observer: record.observer,
             archive: record.archive,
             zones,
-            home,
-            reserved: cordon.map(|cordon| cordon.zone.clone()),
+            home_machine: home,
+            reserved_zone: cordon.map(|cordon| cordon.zone.clone()),
             release: record.release.clone(),
         };
         self.store_record(record);
@@ -144,24 +144,24 @@ impl Instances<'_> {
     }
 
     /// Adds a managed node with the next unused number. A later plan starts it.
-    pub(crate) fn add(&mut self, need: Need) {
+    pub(crate) fn add(&mut self, need: SpawnReason) {
         // The runtime's preflight check runs again after the plan is made, and may have failed.
-        if need != Need::Genesis && refusals::of_new_nodes(self.state).is_some() {
+        if need != SpawnReason::Genesis && refusals::new_node_refusal(self.state).is_some() {
             return;
         }
 
         // The replacement of an archive node may have to be an archive node too.
         let archive = match &need {
-            Need::Failed { node, .. } | Need::Leaving { node } => {
+            SpawnReason::Failed { node, .. } | SpawnReason::Leaving { node } => {
                 let observed = snapshot::observe(self.state, self.out.at.now, None);
-                archives::is_inherited(self.state, &observed, node)
+                archives::needs_archive_replacement(self.state, &observed, node)
             }
             _ => false,
         };
 
         let record = ManagedRecord {
             archive,
-            observer: matches!(need, Need::Observers { .. }),
+            observer: matches!(need, SpawnReason::Observers { .. }),
             ..ManagedRecord::new(self.next_unused_number(), InstanceOrigin::Registry)
         };
         let node = record.label.clone();
@@ -179,7 +179,7 @@ impl Instances<'_> {
 
         // A store from an older backup may have learned of validators whose numbers it never
         // assigned. Skip those numbers, because labels must be unique within a validator set.
-        let mut number = self.state.max_number() + 1;
+        let mut number = self.state.highest_node_number() + 1;
         while validators
             .iter()
             .any(|member| member.node_id.number() == Some(number))
@@ -190,15 +190,19 @@ impl Instances<'_> {
     }
 
     /// Stores the decision to remove a node, and returns the command for it. The node's data stays.
-    pub(crate) fn remove(&mut self, label: &NodeId, reason: Removal) -> Option<RuntimeCommand> {
+    pub(crate) fn remove(
+        &mut self,
+        label: &NodeId,
+        reason: RemovalReason,
+    ) -> Option<RuntimeCommand> {
         let record = self.state.fleet.managed().get(label)?.record.clone();
-        let running = self.state.fleet.stop(label);
+        let running = self.state.fleet.mark_stopping(label);
 
         // If the decision is already stored, only the command is repeated.
         if record.removing.is_none() {
             // Back off from adding nodes if this one runs, but has sent no heartbeat.
             let node = self.state.nodes.node_run_by(label);
-            let has_joined = node.is_some_and(|node| node.live.beat.is_some());
+            let has_joined = node.is_some_and(|node| node.volatile.last_heartbeat.is_some());
             if running.is_some() && !has_joined {
                 self.state.fleet.note_join(false, self.out.at.now);
             }
@@ -220,10 +224,10 @@ impl Instances<'_> {
     }
 
     /// Forgets a node whose removal is complete. The history feature tracks its remaining data.
-    pub(crate) fn removed(&mut self, label: &NodeId) {
+    pub(crate) fn on_removal_complete(&mut self, label: &NodeId) {
         // Store the highest number before the records go, so that no number is assigned twice.
-        let highest_number = self.state.max_number();
-        self.state.fleet.reserve(highest_number, self.out);
+        let highest_number = self.state.highest_node_number();
+        self.state.fleet.reserve_number(highest_number, self.out);
 
         // The node's label differs from that of its instance if its data was ever wiped.
         let node_label = self
@@ -244,14 +248,16 @@ impl Instances<'_> {
 
     /// Stops a node that the operator has taken out of the validator set. A managed node is stopped
     /// through the runtime and not restarted. Any other node gets a directive to stop.
-    pub(crate) fn dismiss(&mut self, label: &NodeId) -> Option<RuntimeCommand> {
+    pub(crate) fn stop_drained_node(&mut self, label: &NodeId) -> Option<RuntimeCommand> {
         let node = self.state.nodes.all().get(label)?;
         let Some(managed) = self.state.fleet.managed_of(&node.record) else {
             // Every plan repeats the directive until the node is gone, because a directive is lost
             // if its stream breaks.
-            if node.live.orders.is_empty() {
+            if node.volatile.queued_directives.is_empty() {
                 let reason = StopReason::TakenOut;
-                self.state.nodes.order(label, Directive::Stop { reason });
+                self.state
+                    .nodes
+                    .queue_directive(label, Directive::Stop { reason });
                 self.out.push(Effect::NotifyStreams);
             }
             return None;
@@ -262,17 +268,17 @@ impl Instances<'_> {
             node: record.label.clone(),
         });
         self.store_record(ManagedRecord {
-            stopped: Some(Stop::Drained),
+            stopped: Some(DeliberateStop::Drained),
             ..record.clone()
         });
-        self.state.fleet.stop(&record.label);
+        self.state.fleet.mark_stopping(&record.label);
         record.instance.map(RuntimeCommand::Stop)
     }
 
     /// Handles the deletion of an instance. Unless the registry is removing the node or shutting
     /// down, the deletion counts as a deliberate stop by an operator.
     fn on_instance_deleted(&mut self, label: &NodeId, token: &str) {
-        let Some(managed) = self.state.fleet.current(label, token) else {
+        let Some(managed) = self.state.fleet.managed_with_token(label, token) else {
             return;
         };
         if managed.record.removing.is_some() || self.state.fleet.is_shut_down() {
@@ -280,10 +286,12 @@ impl Instances<'_> {
         }
 
         if managed.is_running() {
-            self.ended(label, Exit::Clean);
+            self.on_exit(label, InstanceExit::Clean);
         }
         self.state.fleet.note_stop(self.out.at.now);
-        self.state.fleet.stopped(label, Stop::Removed, self.out);
+        self.state
+            .fleet
+            .store_deliberate_stop(label, DeliberateStop::Removed, self.out);
     }
 
     /// Returns whether the node that an instance runs has a seat, or gets one by a signed record.
@@ -297,7 +305,7 @@ impl Instances<'_> {
     }
 
     /// Records that an instance exited, or could not be started.
-    pub(crate) fn ended(&mut self, label: &NodeId, exit: Exit) {
+    pub(crate) fn on_exit(&mut self, label: &NodeId, exit: InstanceExit) {
         let is_validator = self.has_seat(label) || self.state.membership.chain().is_none();
 
         // If too few validators call this registry and the node's data is not known to be here,
@@ -305,19 +313,19 @@ impl Instances<'_> {
         // other registry restarts its node first.
         let managed = self.state.fleet.managed().get(label);
         let has_data = managed.is_some_and(|managed| managed.has_data);
-        let is_own_node = fences::no_contact(self.state).is_none() || has_data;
+        let is_own_node = fences::missing_contact(self.state).is_none() || has_data;
         let urgency = if is_validator && is_own_node {
-            Urgency::Validator
+            RestartUrgency::Validator
         } else {
-            Urgency::Learner
+            RestartUrgency::Learner
         };
 
-        self.state.nodes.exited(label);
-        self.state.fleet.exited(label, exit, urgency, self.out);
+        self.state.nodes.note_exit(label);
+        self.state.fleet.note_exit(label, exit, urgency, self.out);
     }
 
     /// Starts to manage an instance that another tool created.
-    pub(crate) fn meet(&mut self, instance: &Instance) {
+    pub(crate) fn manage_external_instance(&mut self, instance: &Instance) {
         sim_assert!(
             !self.state.fleet.managed().contains_key(&instance.node),
             "a new managed record overwrites no existing one"
@@ -326,17 +334,17 @@ impl Instances<'_> {
         let label = instance.node.clone();
         let number = match label.number() {
             Some(number) if number <= MAX_NODE_NUMBER => number,
-            _ => self.state.max_number() + 1,
+            _ => self.state.highest_node_number() + 1,
         };
         self.store_record(ManagedRecord {
             label,
             instance: Some(instance.clone()),
-            ..ManagedRecord::new(number, InstanceOrigin::Given)
+            ..ManagedRecord::new(number, InstanceOrigin::External)
         });
     }
 
     /// Records that an instance is running, whether or not this registry started it.
-    pub(crate) fn runs(&mut self, listed: ListedInstance, running_since: Now) {
+    pub(crate) fn on_running(&mut self, listed: ListedInstance, running_since: Now) {
         let instance = listed.instance;
         let label = instance.node.clone();
 
@@ -345,15 +353,18 @@ impl Instances<'_> {
             if listed.origin == InstanceOrigin::Registry {
                 return;
             }
-            self.meet(&instance);
+            self.manage_external_instance(&instance);
         }
 
         // An operator who starts one stopped validator may be about to start the others, so pause
         // replacements.
-        let was_started_by_hand = self.state.fleet.seen(instance, running_since, self.out);
+        let was_started_by_hand = self
+            .state
+            .fleet
+            .note_running(instance, running_since, self.out);
         if was_started_by_hand && self.has_seat(&label) {
             let are_others_stopped = self.state.fleet.managed().iter().any(|(other, managed)| {
-                managed.record.stopped == Some(Stop::ByHand) && self.has_seat(other)
+                managed.record.stopped == Some(DeliberateStop::ByHand) && self.has_seat(other)
             });
             self.state
                 .fleet

@@ -7,68 +7,70 @@ use std::collections::BTreeSet;
 
 use axolotl_common::NodeId;
 
-use super::{instances::Instances, revival};
+use super::{instances::InstanceHandler, revival};
 use crate::{
     MAX_NODE_NUMBER, Now,
-    kernel::{fleet::lifecycle::Managed, observe::fences, state::KernelState},
+    kernel::{fleet::lifecycle::ManagedNode, observe::fences, state::KernelState},
     mutant,
     types::{
-        effect::Output,
-        instance::{Crash, Exit, Instance, InstanceOrigin, ListedInstance, ManagedRecord},
-        reason::Removal,
+        effect::TurnOutput,
+        instance::{
+            CrashCause, Instance, InstanceExit, InstanceOrigin, ListedInstance, ManagedRecord,
+        },
+        reason::RemovalReason,
     },
 };
 
 /// What this process remembers from one listing of the runtime to the next.
 #[derive(Clone, Debug)]
-pub(crate) struct Sightings {
+pub(crate) struct ListingMemory {
     /// Whether the runtime has listed its instances at least once.
-    pub(crate) looked: bool,
+    pub(crate) has_listed: bool,
     /// The highest node number that the store had assigned when this process started.
-    pub(crate) given: u64,
+    pub(crate) highest_number_at_start: u64,
     /// The nodes that were managed, or whose data was retained, when this process started. A
     /// delayed call of the previous registry process may still start them.
-    inherited: BTreeSet<NodeId>,
+    nodes_known_at_start: BTreeSet<NodeId>,
     /// The nodes that the last listing showed as exited, although the runtime has reported no exit.
-    suspects: BTreeSet<NodeId>,
+    unconfirmed_exits: BTreeSet<NodeId>,
     /// The nodes whose data the runtime holds, with or without an instance.
-    pub(crate) data: BTreeSet<NodeId>,
+    pub(crate) nodes_with_data: BTreeSet<NodeId>,
     /// Whether the runtime creates the nodes of the genesis.
     pub(crate) makes_genesis_nodes: bool,
 }
 
-impl Sightings {
+impl ListingMemory {
     /// Returns the state before the first listing.
     pub(crate) fn new(state: &KernelState) -> Self {
         let managed = state.fleet.managed().keys();
-        let removed_with_data = &state.feature_requests.removed;
+        let removed_with_data = &state.feature_requests.removed_with_data;
         Self {
-            looked: false,
-            given: state.max_number(),
-            inherited: managed.chain(removed_with_data).cloned().collect(),
-            suspects: BTreeSet::new(),
-            data: BTreeSet::new(),
+            has_listed: false,
+            highest_number_at_start: state.highest_node_number(),
+            nodes_known_at_start: managed.chain(removed_with_data).cloned().collect(),
+            unconfirmed_exits: BTreeSet::new(),
+            nodes_with_data: BTreeSet::new(),
             makes_genesis_nodes: false,
         }
     }
 
     /// Returns since when a newly discovered instance counts as running. Before the first listing
     /// it may be older than this process, and counts from the start of the process.
-    pub(crate) fn since(&self, now: Now) -> Now {
-        if self.looked { now } else { Now::ZERO }
+    pub(crate) fn running_since(&self, now: Now) -> Now {
+        if self.has_listed { now } else { Now::ZERO }
     }
 }
 
 /// Handles listings of the runtime.
-pub(crate) struct Inventory<'a> {
+pub(crate) struct ListingHandler<'a> {
     pub(crate) state: &'a mut KernelState,
-    pub(crate) sightings: &'a mut Sightings,
-    pub(crate) out: &'a mut Output,
+    pub(crate) memory: &'a mut ListingMemory,
+    pub(crate) out: &'a mut TurnOutput,
 }
 
-impl Inventory<'_> {
-    fn instances(&mut self) -> Instances<'_> {
-        Instances {
+impl ListingHandler<'_> {
+    fn instances(&mut self) -> InstanceHandler<'_> {
+        InstanceHandler {
             state: self.state,
             out: self.out,
         }
@@ -82,8 +84,8 @@ impl Inventory<'_> {
         listing: Vec<ListedInstance>,
         missed_changes: bool,
     ) -> Vec<Instance> {
-        let is_first_listing = !self.sightings.looked;
-        self.sightings.looked = true;
+        let is_first_listing = !self.memory.has_listed;
+        self.memory.has_listed = true;
         self.manage_nodes_with_data(&listing, is_first_listing);
 
         let listed_labels: BTreeSet<NodeId> = listing
@@ -100,7 +102,7 @@ impl Inventory<'_> {
         let (running_labels, mut duplicates) = self.observe_running(running);
 
         if is_first_listing {
-            revival::look_back(self.state, &ended, &self.sightings.data, self.out);
+            revival::on_first_listing(self.state, &ended, &self.memory.nodes_with_data, self.out);
         }
 
         let exits = self.observe_ended(ended);
@@ -108,14 +110,14 @@ impl Inventory<'_> {
 
         self.state
             .fleet
-            .listed(&listed_labels, &self.sightings.data);
-        if self.sightings.makes_genesis_nodes {
+            .note_listing(&listed_labels, &self.memory.nodes_with_data);
+        if self.memory.makes_genesis_nodes {
             self.instances().bootstrap();
         }
 
         // Stop nothing if the store was restored or adopted, or lacks the genesis of an existing
         // chain. The instances that such a store does not know may be the chain's validators.
-        if self.state.provenance.is_unconfirmed() || fences::other_chain(self.state).is_some() {
+        if self.state.provenance.is_unconfirmed() || fences::existing_chain(self.state).is_some() {
             duplicates.clear();
         }
         duplicates
@@ -147,7 +149,7 @@ impl Inventory<'_> {
 
             if is_unrecorded_registry_node
                 && let Some(number) = label.number()
-                && number > self.sightings.given
+                && number > self.memory.highest_number_at_start
             {
                 self.observe_node_of_newer_store(listed, number);
                 continue;
@@ -161,7 +163,7 @@ impl Inventory<'_> {
             // was removed, or to a start that was given up.
             let is_first_of_node = running_labels.insert(label);
             if is_first_of_node && !is_unrecorded_registry_node {
-                self.instances().runs(listed, now);
+                self.instances().on_running(listed, now);
             } else {
                 duplicates.push(listed.instance);
             }
@@ -171,26 +173,26 @@ impl Inventory<'_> {
 
     /// Handles the instances that have exited. Returns, for every managed node, the exit that
     /// applies if none of its instances is running.
-    fn observe_ended(&mut self, ended: Vec<ListedInstance>) -> Vec<(NodeId, Exit)> {
-        let mut exits: Vec<(NodeId, Exit)> = Vec::new();
+    fn observe_ended(&mut self, ended: Vec<ListedInstance>) -> Vec<(NodeId, InstanceExit)> {
+        let mut exits: Vec<(NodeId, InstanceExit)> = Vec::new();
         for listed in ended {
             let label = listed.instance.node.clone();
             if self.state.fleet.managed().contains_key(&label) {
                 exits.extend(listed.ended.map(|exit| (label, exit)));
-            } else if listed.origin == InstanceOrigin::Given {
-                self.instances().meet(&listed.instance);
+            } else if listed.origin == InstanceOrigin::External {
+                self.instances().manage_external_instance(&listed.instance);
             } else if self.state.membership.chain().is_some() {
                 // The instance is left over from a removed node. An older copy of the store may
                 // never have known that node, and must not assign its number again.
                 let number = label.number().unwrap_or_default();
-                self.state.fleet.reserve(number, self.out);
+                self.state.fleet.reserve_number(number, self.out);
             }
         }
 
         // Any other managed node that is not running has disappeared from the runtime altogether.
         for label in self.state.fleet.managed().keys() {
             if !exits.iter().any(|(exited, _)| exited == label) {
-                exits.push((label.clone(), Exit::Crash(Crash::Gone)));
+                exits.push((label.clone(), InstanceExit::Crash(CrashCause::Gone)));
             }
         }
         exits
@@ -202,25 +204,25 @@ impl Inventory<'_> {
     /// cause. The exit is then recorded only if the next listing shows it too.
     fn apply_exits(
         &mut self,
-        exits: Vec<(NodeId, Exit)>,
+        exits: Vec<(NodeId, InstanceExit)>,
         running_labels: &BTreeSet<NodeId>,
         missed_changes: bool,
     ) {
         let mut unconfirmed_exits = BTreeSet::new();
         for (label, exit) in exits {
             let managed = self.state.fleet.managed().get(&label);
-            let was_running = managed.is_some_and(Managed::is_running);
+            let was_running = managed.is_some_and(ManagedNode::is_running);
             if running_labels.contains(&label) || !was_running {
                 continue;
             }
 
-            if missed_changes || self.sightings.suspects.contains(&label) {
-                self.instances().ended(&label, exit);
+            if missed_changes || self.memory.unconfirmed_exits.contains(&label) {
+                self.instances().on_exit(&label, exit);
             } else {
                 unconfirmed_exits.insert(label);
             }
         }
-        self.sightings.suspects = unconfirmed_exits;
+        self.memory.unconfirmed_exits = unconfirmed_exits;
     }
 
     /// Repeats the removal of a node that is running although this store removed it.
@@ -236,11 +238,11 @@ impl Inventory<'_> {
 
         if is_stray
             && let Some(number) = label.number()
-            && self.sightings.inherited.remove(label)
+            && self.memory.nodes_known_at_start.remove(label)
         {
             tracing::warn!(node = %label, "{label} was removed and is running again; repeating the removal");
             let record = ManagedRecord {
-                removing: Some(Removal::Surplus),
+                removing: Some(RemovalReason::Surplus),
                 generation: listed.instance.generation,
                 ..ManagedRecord::new(number, InstanceOrigin::Registry)
             };
@@ -256,24 +258,24 @@ impl Inventory<'_> {
             return;
         }
 
-        for label in &self.sightings.data {
+        for label in &self.memory.nodes_with_data {
             let Some(number) = label.number() else {
                 continue;
             };
             let is_on_record = state.fleet.managed().contains_key(label)
-                || state.feature_requests.removed.contains(label);
+                || state.feature_requests.removed_with_data.contains(label);
             if is_on_record || number > MAX_NODE_NUMBER {
                 continue;
             }
-            state.fleet.reserve(number, self.out);
+            state.fleet.reserve_number(number, self.out);
 
             // A stopped node that a newer store created may be a validator. This store learns only
             // later which seats the newer one assigned.
             let listed = listing.iter().find(|listed| listed.instance.node == *label);
             let is_left_by_newer_store = is_first_listing
-                && number > self.sightings.given
+                && number > self.memory.highest_number_at_start
                 && listed.is_none_or(|listed| listed.ended.is_some());
-            let may_be_validator = state.is_member(label)
+            let may_be_validator = state.instance_has_or_gets_seat(label)
                 || state.provenance.is_unconfirmed()
                 || is_left_by_newer_store;
 
@@ -297,7 +299,7 @@ impl Inventory<'_> {
     fn observe_node_of_newer_store(&mut self, listed: ListedInstance, number: u64) {
         let now = self.out.at.now;
         let instance = &listed.instance;
-        self.state.fleet.reserve(number, self.out);
+        self.state.fleet.reserve_number(number, self.out);
 
         let node = self.state.nodes.all().get(&instance.node);
         let has_seat = node.is_some_and(|node| {
@@ -320,6 +322,6 @@ impl Inventory<'_> {
             ..ManagedRecord::new(number, InstanceOrigin::Registry)
         };
         self.state.fleet.put(vec![record], self.out);
-        self.instances().runs(listed, now);
+        self.instances().on_running(listed, now);
     }
 }

@@ -15,15 +15,15 @@ use crate::{
     kernel::{
         membership::{
             conduct::{LastSwap, SWAP_INTERVAL},
-            votes::{Reporter, Silence, judge},
+            votes::{VoteReporter, VoteSilence, find_silent_members},
         },
-        nodes::liveness::Verdicts,
+        nodes::liveness::LivenessVerdicts,
         state::KernelState,
     },
     mutant,
     types::{
-        effect::Output,
-        node::{Equivocation, Swap},
+        effect::TurnOutput,
+        node::{Equivocation, LostVotesSwap},
         plan::SeatChange,
     },
 };
@@ -32,11 +32,11 @@ use crate::{
 const MAX_EQUIVOCATIONS: usize = MAX_NODES_KNOWN;
 
 /// Verifies and records the evidence of equivocation in a node's heartbeat.
-pub(crate) fn accuse(
+pub(crate) fn record_equivocations(
     state: &mut KernelState,
     reporter: &NodeId,
     reported_evidence: Vec<Evidence>,
-    out: &mut Output,
+    out: &mut TurnOutput,
 ) {
     let Some(chain) = state.membership.chain().map(|chain| chain.document.chain()) else {
         return;
@@ -66,7 +66,7 @@ pub(crate) fn accuse(
             evidence,
             reporter: reporter.clone(),
         };
-        state.conduct.equivocated(node, equivocation, out);
+        state.conduct.record_equivocation(node, equivocation, out);
     }
 }
 
@@ -76,7 +76,7 @@ pub(crate) struct SilenceChange {
     /// The label of the validator.
     pub label: NodeId,
     /// Set if the validator's votes have stopped arriving; `None` if they are arriving again.
-    pub silence: Option<Silence>,
+    pub silence: Option<VoteSilence>,
 }
 
 /// Updates the set of validators whose votes do not arrive, and returns the changes.
@@ -86,7 +86,7 @@ pub(crate) struct SilenceChange {
 pub(crate) fn review_votes(
     state: &mut KernelState,
     now: Now,
-    verdicts: &Verdicts,
+    verdicts: &LivenessVerdicts,
 ) -> Vec<SilenceChange> {
     let Some(chain) = state.membership.chain() else {
         return Vec::new();
@@ -106,27 +106,27 @@ pub(crate) fn review_votes(
         let Some(node) = state.nodes.by_key(&member.public_key) else {
             continue;
         };
-        let Some((received_at, heartbeat)) = &node.live.beat else {
+        let Some((received_at, heartbeat)) = &node.volatile.last_heartbeat else {
             continue;
         };
 
-        let is_report_current = state.rules.is_news(*received_at, now)
+        let is_report_current = state.rules.is_recent(*received_at, now)
             && heartbeat.epoch == validators.epoch()
             && !heartbeat.syncing;
         if is_report_current && state_of(&member.public_key) == Some(NodeState::Healthy) {
-            reporters.push(Reporter {
+            reporters.push(VoteReporter {
                 label: &node.record.label,
                 key: member.public_key,
-                leads: state.conduct.leader() == Some(&node.record.label),
+                is_leader: state.conduct.leader() == Some(&node.record.label),
                 head: heartbeat.height,
-                at: *received_at,
+                reported_at: *received_at,
                 votes: &heartbeat.votes,
             });
         }
     }
 
     let previous_silences = state.conduct.silences();
-    let mut silences = judge(validators, &reporters, previous_silences, now);
+    let mut silences = find_silent_members(validators, &reporters, previous_silences, now);
     silences.retain(|key, _| is_alive(key));
 
     let mut changes = Vec::new();
@@ -155,7 +155,7 @@ pub(crate) fn review_votes(
 
 /// Records a *swap*, if `change` is one: the replacement of a validator that is alive, but whose
 /// votes do not arrive. Must be called before the change is signed.
-pub(crate) fn note_swap(state: &mut KernelState, change: &SeatChange, out: &mut Output) {
+pub(crate) fn note_swap(state: &mut KernelState, change: &SeatChange, out: &mut TurnOutput) {
     let SeatChange::Replaced { node, by } = change else {
         return;
     };
@@ -167,12 +167,18 @@ pub(crate) fn note_swap(state: &mut KernelState, change: &SeatChange, out: &mut 
         return;
     }
 
-    let swap = Swap {
+    let swap = LostVotesSwap {
         replaced: replaced.public_key,
         incarnation: replaced.incarnation,
         successor: successor.public_key,
         at_ms: out.at.wall_ms,
     };
     let until = out.at.now + SWAP_INTERVAL;
-    state.conduct.swapped(LastSwap { swap, until }, out);
+    state.conduct.record_swap(
+        LastSwap {
+            swap,
+            next_swap_allowed_at: until,
+        },
+        out,
+    );
 }

@@ -16,31 +16,31 @@ use axolotl_common::{
 use crate::{
     kernel::{
         membership::{
-            Source,
+            NewRecordSource,
             chain::TrackedChain,
             proposals::{ProposalOutcome, TrackedProposal},
         },
         observe::{
-            roster::{self, Roster},
+            roster::{self, RosterBuilder},
             rule_changes, snapshot,
         },
         settings::CoreSettings,
         state::KernelState,
     },
     types::{
-        cluster_event::ClusterEvent, effect::Output, owner_refusal::OwnerRefusal, plan::SeatChange,
-        refusal::CallRefusal,
+        cluster_event::ClusterEvent, effect::TurnOutput, owner_refusal::OwnerRefusal,
+        plan::SeatChange, refusal::CallRefusal,
     },
 };
 
 /// Signs proposals and their withdrawals.
-pub(crate) struct Proposer<'a> {
+pub(crate) struct ProposalHandler<'a> {
     pub(crate) state: &'a mut KernelState,
     pub(crate) settings: &'a CoreSettings,
-    pub(crate) out: &'a mut Output,
+    pub(crate) out: &'a mut TurnOutput,
 }
 
-impl Proposer<'_> {
+impl ProposalHandler<'_> {
     /// Returns the chain, unless it cannot take a proposal now: during a recovery, or while a
     /// record waits for its signature.
     fn chain_ready_for_proposal(&self) -> Result<&TrackedChain, CallRefusal> {
@@ -54,8 +54,9 @@ impl Proposer<'_> {
             .pending
             .as_ref()
             .is_some_and(|signed| signed.record.kind.takes_effect_between_blocks());
-        let is_recovering = self.state.recovering.is_some() || has_pending_recovery_record;
-        if is_recovering || chain.unsigned().is_some() {
+        let is_recovering =
+            self.state.recovery_in_progress.is_some() || has_pending_recovery_record;
+        if is_recovering || chain.unsigned_record().is_some() {
             return Err(CallRefusal::ValidatorsChange);
         }
         Ok(chain)
@@ -64,7 +65,7 @@ impl Proposer<'_> {
     /// Returns the number of the open proposal, if it has this motion.
     fn open_proposal_with(&self, motion: &ProposedChange) -> Option<Epoch> {
         let proposal = self.state.membership.chain()?.open_proposal()?;
-        (proposal.motion == motion).then(|| proposal.epoch())
+        (proposal.change == motion).then(|| proposal.epoch())
     }
 
     /// Returns the motion to which a request to withdraw refers: that of the proposal which may
@@ -72,13 +73,13 @@ impl Proposer<'_> {
     fn motion_to_withdraw(&self) -> Option<&ProposedChange> {
         let mut proposals = self.state.membership.chain()?.proposals();
         let newest = proposals.next()?;
-        if newest.is_alive() {
-            return Some(newest.motion);
+        if newest.may_take_effect() {
+            return Some(newest.change);
         }
 
         // An open record that is not alive is itself a withdrawal, of the proposal before it.
-        if newest.fate == ProposalOutcome::Open {
-            return Some(proposals.next()?.motion);
+        if newest.outcome == ProposalOutcome::Open {
+            return Some(proposals.next()?.change);
         }
         None
     }
@@ -86,12 +87,14 @@ impl Proposer<'_> {
     /// Stores a record as the pending one, and returns its number.
     fn store_as_pending(&mut self, signed: SignedRecord) -> Epoch {
         sim_assert!(
-            self.state.recovering.is_none(),
+            self.state.recovery_in_progress.is_none(),
             "no proposal is signed during a recovery"
         );
 
         let epoch = signed.record.number;
-        self.state.membership.add(signed, Source::Planner, self.out);
+        self.state
+            .membership
+            .add_record(signed, NewRecordSource::Planner, self.out);
         epoch
     }
 
@@ -125,7 +128,7 @@ impl Proposer<'_> {
         let chain = self.chain_ready_for_proposal()?;
         let now = self.out.at.now;
         let observed = snapshot::observe(state, now, None);
-        let roster = Roster {
+        let roster = RosterBuilder {
             state,
             chain,
             observed: &observed,
@@ -133,7 +136,7 @@ impl Proposer<'_> {
 
         let (members, ownership) = match (change, chain.validators.ownership()) {
             (OwnerChange::Init { owners }, None) => {
-                let (members, first_ownership) = roster.first(owners)?;
+                let (members, first_ownership) = roster.with_first_owners(owners)?;
 
                 // A motion names only the owners' shares, so compare the individual seats too.
                 let are_same_seats_proposed = chain
@@ -147,7 +150,7 @@ impl Proposer<'_> {
             }
             (_, None) => return Err(OwnerRefusal::NoOwners.into()),
             (_, Some(current_ownership)) => {
-                let (shares, fault_model) = roster::wanted(current_ownership, change)?;
+                let (shares, fault_model) = roster::requested_shares(current_ownership, change)?;
                 let motion = ProposedChange::Owners {
                     shares: shares.clone(),
                     fault_model,
@@ -155,7 +158,7 @@ impl Proposer<'_> {
                 if let Some(epoch) = self.open_proposal_with(&motion) {
                     return Ok(epoch);
                 }
-                roster.changed(current_ownership, &shares, fault_model)?
+                roster.with_shares(current_ownership, &shares, fault_model)?
             }
         };
 
@@ -196,7 +199,8 @@ impl Proposer<'_> {
         // `administrators` where possible. An administrator that is set through the older field
         // could never be replaced, and could not replace an existing one.
         let do_validators_support_charter =
-            rule_changes::lacking(self.state, chain, |versions| !versions.charter).is_empty();
+            rule_changes::outdated_validators(self.state, chain, |versions| !versions.charter)
+                .is_empty();
         if chain.is_governed()
             && (do_validators_support_charter || self.state.params(chain).newest().permissions)
         {
@@ -250,12 +254,14 @@ impl Proposer<'_> {
         // The new record would void the newest proposal. Refuse if that proposal is open or about
         // to be reissued, unless the new motion is meant to replace it.
         let is_open_or_awaits_reissue = |proposal: &TrackedProposal<'_>| {
-            proposal.fate == ProposalOutcome::Open
-                || snapshot::observe(self.state, now, None).follow_up.is_some()
+            proposal.outcome == ProposalOutcome::Open
+                || snapshot::observe(self.state, now, None)
+                    .proposal_follow_up
+                    .is_some()
         };
         if let Some(newest) = chain.proposals().next()
-            && newest.is_alive()
-            && !may_replace(motion, newest.motion)
+            && newest.may_take_effect()
+            && !may_replace(motion, newest.change)
             && is_open_or_awaits_reissue(&newest)
         {
             return Err(CallRefusal::ProposalOpen {
@@ -265,7 +271,7 @@ impl Proposer<'_> {
         }
 
         let signed = change
-            .rules()
+            .rule_change_kind()
             .and_then(|kind| chain.sign_rules(kind, self.state.head(now), self.settings))
             .ok_or(CallRefusal::ValidatorsChange)?;
         Ok(self.store_as_pending(signed))

@@ -11,41 +11,45 @@ use axolotl_common::{
 use crate::{
     kernel::{
         membership::{
-            Source,
+            NewRecordSource,
             chain::TrackedChain,
-            disruption::Budget,
+            disruption::DisruptionBudget,
             proposals::{ProposalOutcome, TrackedProposal},
         },
-        observe::{budget, fences, roster::Roster, snapshot},
+        observe::{budget, fences, roster::RosterBuilder, snapshot},
         settings::CoreSettings,
         state::KernelState,
     },
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, Output},
+        effect::{Effect, TurnOutput},
         plan::SeatChange,
     },
 };
 
 /// Returns whether the disruption budget that Kubernetes has applied is strict enough for a record
 /// with these members. If not, requests a stricter budget, for which the record must wait.
-pub(crate) fn is_protected(state: &mut KernelState, members: &[Member], out: &mut Output) -> bool {
-    let applied = match state.disruption.applied().cloned() {
+pub(crate) fn ensure_disruption_budget(
+    state: &mut KernelState,
+    members: &[Member],
+    out: &mut TurnOutput,
+) -> bool {
+    let applied = match state.disruption.applied_budget().cloned() {
         Some(applied) => applied,
         // This deployment uses a budget, but none has been applied yet.
-        None if state.rules.takes_lease => Budget::default(),
+        None if state.rules.takes_lease => DisruptionBudget::default(),
         None => return true,
     };
 
     // Register the members first, so that the required budget takes them into account.
-    state.disruption.hold(members);
-    let required = budget::budget(state);
+    state.disruption.set_waiting_members(members);
+    let required = budget::disruption_budget(state);
 
     // The budget must keep enough validators, and must not count a node that loses its seat.
     let is_sufficient = applied.min_available >= required.min_available
-        && applied.validators.is_disjoint(&required.others);
+        && applied.validators.is_disjoint(&required.non_validators);
     if is_sufficient {
-        state.disruption.give_up();
+        state.disruption.clear_waiting_members();
     } else {
         // This effect also wakes the task that applies the budget.
         out.push(Effect::NotifyStreams);
@@ -54,18 +58,21 @@ pub(crate) fn is_protected(state: &mut KernelState, members: &[Member], out: &mu
 }
 
 /// Signs planned records, and tracks them until they are in force or void.
-pub(crate) struct Records<'a> {
+pub(crate) struct EpochRecordHandler<'a> {
     pub(crate) state: &'a mut KernelState,
     pub(crate) settings: &'a CoreSettings,
-    pub(crate) out: &'a mut Output,
+    pub(crate) out: &'a mut TurnOutput,
 }
 
-impl Records<'_> {
+impl EpochRecordHandler<'_> {
     /// Checks whether the pending record has come into force or become void, and whether the store
     /// lacks an epoch that validators report.
     pub(crate) fn follow_epochs(&mut self) {
-        let reports = fences::reports(self.state, self.out.at.now);
-        let has_pending_record_settled = self.state.membership.follow(&reports, self.out);
+        let reports = fences::chain_reports(self.state, self.out.at.now);
+        let has_pending_record_settled = self
+            .state
+            .membership
+            .settle_pending_record(&reports, self.out);
         if !has_pending_record_settled {
             self.request_missing_epoch();
         }
@@ -84,19 +91,19 @@ impl Records<'_> {
 
         let incomplete_proposal = chain
             .proposals()
-            .filter(|proposal| proposal.fate == ProposalOutcome::InForce)
+            .filter(|proposal| proposal.outcome == ProposalOutcome::InForce)
             .find(|proposal| {
                 let has_just_taken_force =
                     has_pending_record_settled && proposal.epoch() == chain.validators.epoch();
-                proposal.lacks_owners() || has_just_taken_force
+                proposal.lacks_owner_approvals() || has_just_taken_force
             });
-        if let Some(ended_epoch) = incomplete_proposal.map(|proposal| proposal.old.epoch()) {
+        if let Some(ended_epoch) = incomplete_proposal.map(|proposal| proposal.old_set.epoch()) {
             self.request_successor(Some(ended_epoch));
         }
     }
 
     /// Stores the approvals of the open proposal that a validator reports in its heartbeat.
-    pub(crate) fn approved(
+    pub(crate) fn on_reported_approvals(
         &mut self,
         reporter: &PublicKey,
         record_hash: Hash,
@@ -122,7 +129,7 @@ impl Records<'_> {
 
     /// Asks the validators for the next epoch's record, if they are ahead of the store.
     fn request_missing_epoch(&mut self) {
-        if fences::outdated(self.state, self.out.at.now).is_some() {
+        if fences::outdated_store(self.state, self.out.at.now).is_some() {
             self.request_successor(None);
         }
     }
@@ -131,7 +138,7 @@ impl Records<'_> {
     /// in force. Does nothing if they were asked a moment ago.
     fn request_successor(&mut self, epoch: Option<Epoch>) {
         let now = self.out.at.now;
-        let Some(validators) = self.state.membership.ask_successor(now) else {
+        let Some(validators) = self.state.membership.start_successor_poll(now) else {
             return;
         };
 
@@ -140,14 +147,14 @@ impl Records<'_> {
             if let Some(label) = self.state.nodes.labels().get(&member.public_key).cloned() {
                 self.state
                     .nodes
-                    .order(&label, Directive::Successor { epoch });
+                    .queue_directive(&label, Directive::Successor { epoch });
             }
         }
         self.out.push(Effect::NotifyStreams);
     }
 
     /// Handles the record that a node sends in answer to [`Directive::Successor`].
-    pub(crate) fn succeeded(&mut self, sender: PublicKey, signed: SignedRecord) {
+    pub(crate) fn on_successor_record(&mut self, sender: PublicKey, signed: SignedRecord) {
         if self.state.membership.has_or_gets_seat(&sender) {
             self.state
                 .membership
@@ -155,7 +162,10 @@ impl Records<'_> {
         }
 
         // The store may be several epochs behind, so ask for the next one right away.
-        let has_taken_force = self.state.membership.learn(sender, signed, self.out);
+        let has_taken_force = self
+            .state
+            .membership
+            .on_successor_reported(sender, signed, self.out);
         if has_taken_force {
             self.request_missing_epoch();
         }
@@ -177,7 +187,7 @@ impl Records<'_> {
             return;
         };
 
-        let signed = if let Some(kind) = change.rules() {
+        let signed = if let Some(kind) = change.rule_change_kind() {
             // The planner changes rules only to follow up on an earlier proposal. That must not
             // supersede a record that the operator has had signed since the plan was made.
             if chain.pending.is_some() {
@@ -190,7 +200,7 @@ impl Records<'_> {
             let ownership = self
                 .state
                 .endorsements
-                .successor(&chain.validators, &members);
+                .next_ownership(&chain.validators, &members);
             chain.sign_next(members, ownership, head, self.settings)
         };
         let Some(signed) = signed else {
@@ -206,7 +216,9 @@ impl Records<'_> {
         }
 
         let epoch = signed.record.number;
-        self.state.membership.add(signed, Source::Planner, self.out);
+        self.state
+            .membership
+            .add_record(signed, NewRecordSource::Planner, self.out);
         self.out
             .event(&ClusterEvent::EpochSigned { epoch, why: change });
     }
@@ -223,14 +235,16 @@ impl Records<'_> {
         let observed = snapshot::observe(state, self.out.at.now, None);
 
         // The operator may have withdrawn the proposal since the plan was made.
-        let proposal = chain.proposal(voided).filter(TrackedProposal::is_alive)?;
+        let proposal = chain
+            .proposal(voided)
+            .filter(TrackedProposal::may_take_effect)?;
 
-        let roster = Roster {
+        let roster = RosterBuilder {
             state,
             chain,
             observed: &observed,
         };
-        let (members, ownership) = roster.again(&proposal).ok()?;
+        let (members, ownership) = roster.reissue(&proposal).ok()?;
         chain.sign_next(members, Some(Box::new(ownership)), head, self.settings)
     }
 }

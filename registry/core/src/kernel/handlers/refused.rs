@@ -14,7 +14,7 @@ use crate::{
     kernel::{frontier, settings::CoreSettings, state::KernelState},
     mutant,
     types::{
-        call::{CallError, Signed},
+        call::{CallError, VerifiedCaller},
         refusal::CallRefusal,
     },
 };
@@ -23,7 +23,7 @@ use crate::{
 pub(crate) fn note_outcome(
     state: &mut KernelState,
     now: Now,
-    signed: Signed,
+    signed: VerifiedCaller,
     epoch: Option<Epoch>,
     error: Option<&CallError>,
 ) {
@@ -34,7 +34,7 @@ pub(crate) fn note_outcome(
         (Some(_), Some(epoch)) if state.membership.has_named(&signed.key) => {
             state
                 .refused_validators
-                .note(&state.membership, now, signed, epoch);
+                .note_refused(&state.membership, now, signed, epoch);
         }
         (Some(_), _) => {}
     }
@@ -44,11 +44,11 @@ pub(crate) fn note_outcome(
 ///
 /// # Errors
 /// When the key has never had a seat, or asks too often.
-pub(crate) fn show_frontier(
+pub(crate) fn answer_frontier_request(
     state: &mut KernelState,
     settings: &CoreSettings,
     now: Now,
-    signed: Signed,
+    signed: VerifiedCaller,
     request: FrontierRequest,
 ) -> Result<FrontierResponse, CallRefusal> {
     let key = &signed.key;
@@ -64,8 +64,8 @@ pub(crate) fn show_frontier(
 
     state
         .refused_validators
-        .note(&state.membership, now, signed, request.epoch);
-    if !state.refused_validators.count_request(now, key) {
+        .note_refused(&state.membership, now, signed, request.epoch);
+    if !state.refused_validators.allow_frontier_request(now, key) {
         return Err(CallRefusal::TooMany);
     }
 
@@ -73,7 +73,7 @@ pub(crate) fn show_frontier(
     // not verify any proof of that.
     let chain_id = chain.document.chain().id.0;
     let hold = match request.process {
-        Some(process) if frontier::holds(state, request.epoch) => {
+        Some(process) if frontier::must_hold_validator(state, request.epoch) => {
             Some(settings.refusal_proof(&hold_sign_bytes(chain_id, key, &process)))
         }
         _ => None,
@@ -82,12 +82,12 @@ pub(crate) fn show_frontier(
     // Only a node with a seat gets the highest certificate. A barred node may learn that its own
     // epochs have ended, but not how the chain has continued.
     let has_seat = state.membership.has_or_gets_seat(key);
-    let certificate = state.certified().filter(|_| has_seat);
+    let certificate = state.highest_certificate().filter(|_| has_seat);
 
     Ok(FrontierResponse {
         proofs: frontier::proofs_for(state, key, request.epoch),
         certificate: certificate.cloned().map(Box::new),
-        reads_archive: state.archives.is_awaited(now),
+        reads_archive: state.archives.awaits_first_report(now),
         hold,
         held: frontier::keeps_holding(state, request.epoch),
     })

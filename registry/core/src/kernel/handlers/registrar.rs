@@ -15,8 +15,8 @@ use axolotl_common::{
 
 use super::{
     heartbeats, misconduct,
-    records::Records,
-    registration::{self, Caller, Registered},
+    records::EpochRecordHandler,
+    registration::{self, AcceptedRegistration, RegistrationCaller},
 };
 use crate::{
     kernel::{
@@ -24,13 +24,13 @@ use crate::{
         settings::CoreSettings, state::KernelState,
     },
     types::{
-        call::{CallError, Signed},
+        call::{CallError, VerifiedCaller},
         cluster_event::ClusterEvent,
-        effect::{Count, Effect, Moment, Output},
+        effect::{Effect, MetricEvent, Moment, TurnOutput},
         node::NodeRecord,
         refusal::{CallRefusal, LabelOrigin, RequestFieldFault},
-        rights::Grant,
-        stored::Write,
+        rights::TokenGrant,
+        stored::StoreWrite,
     },
 };
 
@@ -38,14 +38,14 @@ use crate::{
 pub(crate) struct Registrar<'a> {
     pub(crate) state: &'a mut KernelState,
     pub(crate) settings: &'a CoreSettings,
-    pub(crate) out: &'a mut Output,
+    pub(crate) out: &'a mut TurnOutput,
 }
 
 impl Registrar<'_> {
     /// Handles `POST /register`. `token` names the token that the signer has proven to have.
     pub(crate) fn register(
         &mut self,
-        signed: Signed,
+        signed: VerifiedCaller,
         token: Option<&TokenId>,
         request: &RegisterRequest,
     ) -> Result<RegisterResponse, CallError> {
@@ -53,11 +53,13 @@ impl Registrar<'_> {
 
         // Refuse a second process with this key before checking the request counter. Otherwise it
         // could advance the counter, and the first process's requests would look like replays.
-        if let Some(refusal) = registration::other_process(self.state, now, &signed.key, request) {
+        if let Some(refusal) =
+            registration::conflict_with_other_process(self.state, now, &signed.key, request)
+        {
             return Err(self.refuse_process(refusal, &signed.key, request));
         }
 
-        let caller = Caller {
+        let caller = RegistrationCaller {
             key: signed.key,
             counter: signed.counter,
             grant: token.and_then(|token| self.state.tokens.grant(token, &signed.key, wall_ms)),
@@ -71,9 +73,12 @@ impl Registrar<'_> {
                 // The node has a chain that this store lacks, so no second genesis may be formed.
                 if let CallRefusal::StoreLost { genesis } = refusal {
                     let is_trusted = self.is_trusted_before_genesis(&caller);
-                    self.state
-                        .membership
-                        .note_foreign(genesis, is_trusted, &signed.key, self.out);
+                    self.state.membership.note_foreign_genesis(
+                        genesis,
+                        is_trusted,
+                        &signed.key,
+                        self.out,
+                    );
                 }
                 return Err(refusal.into());
             }
@@ -81,7 +86,7 @@ impl Registrar<'_> {
 
         self.pause_replacements_if_restarted(&registration.record);
         if let Some(token) = token
-            && caller.grant == Some(Grant::Validate)
+            && caller.grant == Some(TokenGrant::Validate)
         {
             self.state.tokens.redeem(token, signed.key, self.out);
         }
@@ -89,20 +94,20 @@ impl Registrar<'_> {
         // Announce each incarnation once. After the registry restarts, every node that comes back
         // is announced again.
         let is_already_announced = self.state.nodes.by_key(&signed.key).is_some_and(|node| {
-            node.live.heard.is_some() && node.record.incarnation == request.incarnation
+            node.volatile.last_seen_at.is_some() && node.record.incarnation == request.incarnation
         });
 
-        let Registered {
+        let AcceptedRegistration {
             record,
             superseded,
-            welcome: label_origin,
-            news: has_record_changed,
+            label_origin,
+            has_record_changed,
         } = registration;
         let label = record.label.clone();
         if has_record_changed {
             let mut records = vec![record.clone()];
             records.extend(superseded.clone());
-            self.out.persist(Write::Nodes(records));
+            self.out.persist(StoreWrite::Nodes(records));
         }
         if let Some(superseded) = superseded {
             self.state.nodes.apply_record(superseded, None);
@@ -113,11 +118,11 @@ impl Registrar<'_> {
             self.out.event(&ClusterEvent::Registered {
                 node: label.clone(),
                 incarnation: request.incarnation,
-                welcome: label_origin.clone(),
+                label_origin: label_origin.clone(),
             });
         }
 
-        self.form_if_ready()?;
+        self.form_genesis_if_ready()?;
         if has_record_changed {
             self.out.push(Effect::NotifyStreams);
         }
@@ -127,34 +132,36 @@ impl Registrar<'_> {
     /// Checks a registration against replay, and against the rate limit that applies to its key.
     fn check_replay_and_rate(
         &mut self,
-        caller: &Caller,
+        caller: &RegistrationCaller,
         request: &RegisterRequest,
     ) -> Result<(), CallRefusal> {
         let now = self.out.at.now;
         let key = &caller.key;
 
         let Some(node) = self.state.nodes.by_key(key) else {
-            let is_expected = matches!(caller.grant, Some(Grant::Instance(_)))
+            let is_expected = matches!(caller.grant, Some(TokenGrant::Instance(_)))
                 || self.state.membership.has_named(key)
-                || self.state.founders.contains(key)
+                || self.state.genesis_validator_keys.contains(key)
                 || self.state.endorsements.endorsed.contains_key(key);
-            return self.state.nodes.count_unknown(now, is_expected);
+            return self.state.nodes.check_rate_of_unknown_key(now, is_expected);
         };
 
         // Each incarnation has its own request counter, so its first call cannot be a replay.
         if request.incarnation > node.record.incarnation {
             return Ok(());
         }
-        self.state.nodes.count(now, key, caller.counter)
+        self.state
+            .nodes
+            .check_replay_and_rate(now, key, caller.counter)
     }
 
     /// Returns whether a store without a genesis may durably record a caller's report that a chain
     /// exists. The join token alone is not enough for that.
-    fn is_trusted_before_genesis(&self, caller: &Caller) -> bool {
+    fn is_trusted_before_genesis(&self, caller: &RegistrationCaller) -> bool {
         let is_registered = self.state.nodes.by_key(&caller.key).is_some();
         match caller.grant {
-            Some(Grant::Validate | Grant::Instance(_)) => true,
-            Some(Grant::Connect) => {
+            Some(TokenGrant::Validate | TokenGrant::Instance(_)) => true,
+            Some(TokenGrant::Connect) => {
                 is_registered || self.state.rules.approved_keys.contains(&caller.key)
             }
             None => is_registered,
@@ -170,7 +177,9 @@ impl Registrar<'_> {
             .and_then(|instance| self.state.fleet.managed().get(instance))
             .is_some_and(|managed| managed.record.stopped.is_some());
         if was_stopped && self.state.membership.has_or_gets_seat(&record.public_key) {
-            self.state.fleet.hands_off(self.out.at.now, START_GRACE);
+            self.state
+                .fleet
+                .extend_grace_period(self.out.at.now, START_GRACE);
         }
     }
 
@@ -183,7 +192,7 @@ impl Registrar<'_> {
         request: &RegisterRequest,
     ) -> CallError {
         let now = self.out.at.now;
-        if !self.state.nodes.count_refusal(now, key) {
+        if !self.state.nodes.allow_signed_refusal(now, key) {
             return CallRefusal::TooMany.into();
         }
         let Some(chain) = self.state.membership.chain() else {
@@ -214,7 +223,7 @@ impl Registrar<'_> {
         let key = &node.record.public_key;
         let chain = state.membership.chain();
 
-        let waiting_for = forming::waiting_for(state);
+        let waiting_for = forming::missing_node_count(state);
         let is_approved = state.may_validate(&node.record);
         let message = match waiting_for {
             _ if !is_approved && node.record.observer => format!(
@@ -237,7 +246,7 @@ impl Registrar<'_> {
             Some(chain) if request.epoch.is_none() => state.certificates.signed_by(chain, key),
             _ => None,
         };
-        let certificate = certificate_signed_by_node.or(state.certified());
+        let certificate = certificate_signed_by_node.or(state.highest_certificate());
 
         let proofs = request
             .epoch
@@ -247,7 +256,7 @@ impl Registrar<'_> {
         // A hold is a signed order not to vote, for a validator whose epoch has ended although it
         // could not verify any proof of that.
         let hold = match (chain, request.epoch) {
-            (Some(chain), Some(epoch)) if frontier::holds(state, epoch) => {
+            (Some(chain), Some(epoch)) if frontier::must_hold_validator(state, epoch) => {
                 let notice = hold_sign_bytes(chain.document.chain().id.0, key, &request.process);
                 Some(self.settings.refusal_proof(&notice))
             }
@@ -260,7 +269,7 @@ impl Registrar<'_> {
             certificate: certificate.cloned().map(Box::new),
             proofs,
             hold,
-            reads_archive: state.archives.is_awaited(self.out.at.now),
+            reads_archive: state.archives.awaits_first_report(self.out.at.now),
             genesis: chain.map(|chain| chain.document.value().clone()),
             genesis_hash: chain
                 .filter(|chain| !chain.document.has_alloc())
@@ -276,11 +285,11 @@ impl Registrar<'_> {
     }
 
     /// Builds, signs and stores the genesis, if enough nodes have registered.
-    pub(crate) fn form_if_ready(&mut self) -> Result<(), GenesisError> {
+    pub(crate) fn form_genesis_if_ready(&mut self) -> Result<(), GenesisError> {
         if !self.state.holds_lease(self.out.at.now) {
             return Ok(());
         }
-        let Some(validators) = forming::validators(self.state) else {
+        let Some(validators) = forming::genesis_validators(self.state) else {
             return Ok(());
         };
 
@@ -293,7 +302,7 @@ impl Registrar<'_> {
         let mut template = self.settings.genesis.clone();
         if validators.iter().all(supports_short_form) {
             template = template.preferring_compact_storage();
-            if self.settings.founds_short() {
+            if self.settings.genesis_prefers_short_signatures() {
                 template = template.preferring_short_signatures();
             }
         }
@@ -310,7 +319,7 @@ impl Registrar<'_> {
 
         self.state
             .membership
-            .form(document, signed_record, self.out);
+            .store_genesis(document, signed_record, self.out);
         self.out.event(&ClusterEvent::GenesisFormed {
             chain_id: chain.id,
             genesis: chain.genesis,
@@ -326,13 +335,13 @@ impl Registrar<'_> {
     /// Handles `POST /health`: records a heartbeat, and acts on the reports in it.
     pub(crate) fn heartbeat(
         &mut self,
-        signed: Signed,
+        signed: VerifiedCaller,
         mut heartbeat: Heartbeat,
     ) -> Result<HealthResponse, CallError> {
         let at = self.out.at;
         self.state
             .nodes
-            .count(at.now, &signed.key, signed.counter)?;
+            .check_replay_and_rate(at.now, &signed.key, signed.counter)?;
         if heartbeat.evidence.len() > MAX_MEMBERS {
             let fault = RequestFieldFault::TooMany { max: MAX_MEMBERS };
             let field = "evidence";
@@ -367,7 +376,7 @@ impl Registrar<'_> {
             && self.state.is_trusted(record)
         {
             if let Some(chain) = self.state.membership.chain() {
-                self.state.certificates.heartbeat(
+                self.state.certificates.on_heartbeat(
                     chain,
                     signed.key,
                     certificate,
@@ -376,7 +385,7 @@ impl Registrar<'_> {
                 );
             }
             if let Some(halt) = past_halt {
-                self.state.progress.note_past(&halt, self.out);
+                self.state.chain_progress.log_past_halt(&halt, self.out);
             }
             if has_just_lost_data {
                 self.out.event(&ClusterEvent::DataLost {
@@ -393,20 +402,20 @@ impl Registrar<'_> {
         }
 
         // Evidence of equivocation carries its own proof, so it is accepted from any node.
-        misconduct::accuse(self.state, &label, evidence, self.out);
-        self.out.push(Effect::Count(Count::Heartbeat));
+        misconduct::record_equivocations(self.state, &label, evidence, self.out);
+        self.out.push(Effect::RecordMetric(MetricEvent::Heartbeat));
 
-        let mut records = Records {
+        let mut records = EpochRecordHandler {
             state: self.state,
             settings: self.settings,
             out: self.out,
         };
         if let Some((record_hash, approvals)) = proposal_approvals {
-            records.approved(&signed.key, record_hash, &approvals);
+            records.on_reported_approvals(&signed.key, record_hash, &approvals);
         }
         records.follow_epochs();
         if let Some(chain) = self.state.membership.chain() {
-            self.state.certificates.review(chain);
+            self.state.certificates.track_ended_epochs(chain);
         }
 
         // The planner may be waiting for something that this heartbeat reports.
@@ -418,9 +427,9 @@ impl Registrar<'_> {
     ///
     /// The call counts as a heartbeat only if the node signed it. Any web page can cause an
     /// unsigned call, and could otherwise keep a dead node healthy.
-    pub(crate) fn bare_heartbeat(
+    pub(crate) fn poll_health(
         &mut self,
-        signed: Option<Signed>,
+        signed: Option<VerifiedCaller>,
         label: &NodeId,
     ) -> Result<HealthResponse, CallError> {
         let at = self.out.at;
@@ -428,9 +437,9 @@ impl Registrar<'_> {
         if let Some(signed) = signed {
             self.state
                 .nodes
-                .count(at.now, &signed.key, signed.counter)?;
-            self.state.nodes.speaks_for(&signed.key, label)?;
-            self.state.nodes.touch(at.now, at.wall_ms, label);
+                .check_replay_and_rate(at.now, &signed.key, signed.counter)?;
+            self.state.nodes.check_label(&signed.key, label)?;
+            self.state.nodes.note_alive(at.now, at.wall_ms, label);
         }
         self.health_response(label, is_signed)
     }

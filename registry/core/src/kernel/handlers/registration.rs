@@ -30,13 +30,13 @@ use axolotl_common::{
 };
 
 use crate::{
-    MAX_ADDRESS_LEN, MAX_ADDRESSES, MAX_NODE_NUMBER, MAX_NODES_KNOWN, MAX_NUMBER_STEP,
-    MAX_STRANGERS, MAX_VERSION_LEN, Now,
+    MAX_ADDRESS_LEN, MAX_ADDRESSES, MAX_INELIGIBLE_NODES, MAX_NODE_NUMBER, MAX_NODE_NUMBER_JUMP,
+    MAX_NODES_KNOWN, MAX_VERSION_LEN, Now,
     kernel::{observe::access, state::KernelState},
     types::{
         node::{NodeRecord, parse_address},
         refusal::{CallRefusal, LabelOrigin, RequestFieldFault},
-        rights::{Grant, Standing},
+        rights::{SeatApproval, TokenGrant},
     },
 };
 
@@ -46,37 +46,37 @@ const PROCESS_ALIVE_TTL: Duration = Duration::from_secs(10);
 
 /// Limit on the records of strangers, including removed ones. A removed stranger stays on record so
 /// that it remains excluded, and such records must leave room for validators.
-const MAX_STRANGER_RECORDS: usize = MAX_NODES_KNOWN - MAX_STRANGERS;
+const MAX_STRANGER_RECORDS: usize = MAX_NODES_KNOWN - MAX_INELIGIBLE_NODES;
 
 /// An accepted registration, ready to be stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Registered {
+pub(crate) struct AcceptedRegistration {
     /// The node's new record.
     pub record: NodeRecord,
     /// The updated record of the key that this node supersedes.
     pub superseded: Option<NodeRecord>,
     /// How the label was chosen, for the answer.
-    pub welcome: LabelOrigin,
+    pub label_origin: LabelOrigin,
     /// Whether the record is new or has changed, so that it must be stored and sent to other nodes.
-    pub news: bool,
+    pub has_record_changed: bool,
 }
 
 /// What is known about a registering node besides the body of its request.
 #[derive(Clone, Debug)]
-pub(crate) struct Caller {
+pub(crate) struct RegistrationCaller {
     /// The key that signed the request.
     pub key: PublicKey,
     /// The request counter.
     pub counter: u64,
     /// What the caller's token allows.
-    pub grant: Option<Grant>,
+    pub grant: Option<TokenGrant>,
     /// The time of the request, in milliseconds since 1970.
     pub wall_ms: u64,
 }
 
 /// Decides on a registration, without changing the state.
 ///
-/// The request's signature must be valid, and [`other_process`] must have found no other process
+/// The request's signature must be valid, and [`conflict_with_other_process`] must have found no other process
 /// with the same key.
 ///
 /// # Errors
@@ -84,9 +84,9 @@ pub(crate) struct Caller {
 pub(crate) fn register(
     state: &KernelState,
     now: Now,
-    caller: &Caller,
+    caller: &RegistrationCaller,
     request: &RegisterRequest,
-) -> Result<Registered, CallRefusal> {
+) -> Result<AcceptedRegistration, CallRefusal> {
     check_request(request)?;
     check_chain(state, request)?;
     if access::is_barred(state, &caller.key) {
@@ -123,7 +123,7 @@ pub(crate) fn register(
 
 /// Builds a node's record from its request. The label and the number are placeholders.
 fn unlabelled_record(
-    caller: &Caller,
+    caller: &RegistrationCaller,
     request: &RegisterRequest,
     old_record: Option<&NodeRecord>,
 ) -> NodeRecord {
@@ -146,9 +146,9 @@ fn unlabelled_record(
         registered_ms: caller.wall_ms,
         superseded_by: None,
         instance: None,
-        standing: match caller.grant {
-            Some(Grant::Validate) => Standing::Approved,
-            _ => Standing::Undecided,
+        approval: match caller.grant {
+            Some(TokenGrant::Validate) => SeatApproval::Approved,
+            _ => SeatApproval::Undecided,
         },
         leaving: None,
         needs_endorsement: false,
@@ -167,8 +167,8 @@ fn admit_known_key(
     mut record: NodeRecord,
     old: &NodeRecord,
     request: &RegisterRequest,
-    grant: Option<&Grant>,
-) -> Result<Registered, CallRefusal> {
+    grant: Option<&TokenGrant>,
+) -> Result<AcceptedRegistration, CallRefusal> {
     // Another volume, or an older copy of the same one, would lack votes that the key has cast.
     if old.volume_id != request.volume_id {
         return Err(CallRefusal::OtherVolume);
@@ -183,8 +183,8 @@ fn admit_known_key(
     record.label = old.label.clone();
     record.number = old.number;
     record.instance = instance_of_known_key(state, now, old, grant);
-    if old.standing != Standing::Undecided {
-        record.standing = old.standing;
+    if old.approval != SeatApproval::Undecided {
+        record.approval = old.approval;
     }
 
     // Starting a drained node again brings it back. But a restart does not cancel a drain that is
@@ -201,11 +201,11 @@ fn admit_known_key(
     }
 
     let label_origin = match &request.node_id {
-        Some(requested) if *requested != old.label => LabelOrigin::BackAs {
+        Some(requested) if *requested != old.label => LabelOrigin::UnchangedDespiteRequest {
             label: old.label.clone(),
-            wished: requested.clone(),
+            requested: requested.clone(),
         },
-        _ => LabelOrigin::Back,
+        _ => LabelOrigin::Unchanged,
     };
 
     // The counter and the time differ in every registration, and are not worth a write.
@@ -214,16 +214,16 @@ fn admit_known_key(
         registered_ms: old.registered_ms,
         ..record.clone()
     };
-    Ok(Registered {
+    Ok(AcceptedRegistration {
         record,
         superseded: None,
-        welcome: label_origin,
-        news: comparable_record != *old,
+        label_origin,
+        has_record_changed: comparable_record != *old,
     })
 }
 
 /// Returns why a registering process must be refused, if another process has the same key.
-pub(crate) fn other_process(
+pub(crate) fn conflict_with_other_process(
     state: &KernelState,
     now: Now,
     key: &PublicKey,
@@ -249,10 +249,10 @@ pub(crate) fn other_process(
 
     // An open stream alone does not show that the earlier process is alive. A process that exits
     // closes its stream, but the stream of a lost machine stays open, and only the heartbeats stop.
-    let has_open_stream = node.live.stream != 0;
+    let has_open_stream = node.volatile.stream_number != 0;
     let has_recent_heartbeat = node
-        .live
-        .beat
+        .volatile
+        .last_heartbeat
         .as_ref()
         .is_some_and(|(received_at, _)| now.saturating_sub(*received_at) < PROCESS_ALIVE_TTL);
     (has_open_stream && has_recent_heartbeat).then(|| CallRefusal::RunsTwice {
@@ -272,7 +272,10 @@ fn check_chain(state: &KernelState, request: &RegisterRequest) -> Result<(), Cal
 
 /// Checks that only one node asks to be the first validator of the genesis. Once the genesis is
 /// formed, that request is ignored.
-fn check_single_leader(state: &KernelState, registration: &Registered) -> Result<(), CallRefusal> {
+fn check_single_leader(
+    state: &KernelState,
+    registration: &AcceptedRegistration,
+) -> Result<(), CallRefusal> {
     if state.membership.chain().is_some() || !registration.record.is_leader {
         return Ok(());
     }
@@ -301,9 +304,9 @@ fn instance_of_known_key(
     state: &KernelState,
     now: Now,
     old: &NodeRecord,
-    grant: Option<&Grant>,
+    grant: Option<&TokenGrant>,
 ) -> Option<NodeId> {
-    let Some(Grant::Instance(instance)) = grant else {
+    let Some(TokenGrant::Instance(instance)) = grant else {
         return old.instance.clone();
     };
 
@@ -317,29 +320,29 @@ fn instance_of_known_key(
     }
 }
 
-/// Returns whether a node counts towards [`MAX_STRANGERS`].
+/// Returns whether a node counts towards [`MAX_INELIGIBLE_NODES`].
 fn is_admitted_stranger(state: &KernelState, record: &NodeRecord) -> bool {
     !state.may_validate(record) && !state.has_lost_admission(record)
 }
 
-/// Returns whether fewer than [`MAX_STRANGERS`] strangers are admitted.
+/// Returns whether fewer than [`MAX_INELIGIBLE_NODES`] strangers are admitted.
 fn has_room_for_stranger(state: &KernelState) -> bool {
     let nodes = state.nodes.all().values();
     let admitted_strangers = nodes.filter(|node| is_admitted_stranger(state, &node.record));
-    admitted_strangers.count() < MAX_STRANGERS
+    admitted_strangers.count() < MAX_INELIGIBLE_NODES
 }
 
 /// Checks that the limits on nodes and on strangers allow one more record.
 fn check_room_for_new_key(
     state: &KernelState,
     record: &NodeRecord,
-    grant: Option<&Grant>,
+    grant: Option<&TokenGrant>,
 ) -> Result<(), CallRefusal> {
     let is_table_full = state.nodes.all().len() >= MAX_NODES_KNOWN;
     let is_stranger = match grant {
-        Some(Grant::Instance(label)) => !state.fleet.managed().contains_key(label),
-        Some(Grant::Validate) => false,
-        Some(Grant::Connect) | None => !state.may_validate(record),
+        Some(TokenGrant::Instance(label)) => !state.fleet.managed().contains_key(label),
+        Some(TokenGrant::Validate) => false,
+        Some(TokenGrant::Connect) | None => !state.may_validate(record),
     };
 
     let nodes = state.nodes.all().values();
@@ -360,8 +363,8 @@ fn admit_new_key(
     now: Now,
     mut record: NodeRecord,
     request: &RegisterRequest,
-    grant: Option<&Grant>,
-) -> Result<Registered, CallRefusal> {
+    grant: Option<&TokenGrant>,
+) -> Result<AcceptedRegistration, CallRefusal> {
     sim_assert!(
         state.nodes.by_key(&record.public_key).is_none(),
         "a key that gets a label has none yet"
@@ -384,28 +387,28 @@ fn admit_new_key(
         .chain()
         .and_then(|chain| chain.label_of(&record.public_key, record.volume_id))
         .filter(|label| !nodes.contains_key(*label));
-    let next_number = state.max_number() + 1;
+    let next_number = state.highest_node_number() + 1;
     let free_label = label_in_chain
         .cloned()
         .unwrap_or_else(|| NodeId::numbered(next_number));
 
     let mut superseded = None;
-    let (label, label_origin) = if let Some(Grant::Instance(instance)) = grant {
+    let (label, label_origin) = if let Some(TokenGrant::Instance(instance)) = grant {
         record.instance = Some(instance.clone());
         superseded = supersede_previous_key(state, now, instance, &free_label)?;
 
         if nodes.contains_key(instance) {
             let origin = LabelOrigin::NewDirectory {
                 label: free_label.clone(),
-                wished: instance.clone(),
+                requested: instance.clone(),
             };
             (free_label, origin)
         } else {
             let label = label_in_chain.unwrap_or(instance).clone();
-            (label.clone(), LabelOrigin::AsWished { label })
+            (label.clone(), LabelOrigin::AsRequested { label })
         }
     } else if let Some(label) = label_in_chain {
-        (label.clone(), LabelOrigin::Back)
+        (label.clone(), LabelOrigin::Unchanged)
     } else {
         label_for_request(
             state,
@@ -427,11 +430,11 @@ fn admit_new_key(
         });
     }
 
-    Ok(Registered {
+    Ok(AcceptedRegistration {
         record,
         superseded,
-        welcome: label_origin,
-        news: true,
+        label_origin,
+        has_record_changed: true,
     })
 }
 
@@ -483,14 +486,14 @@ fn label_for_request(
     }
     if !is_label_reserved(state, requested) {
         let label = requested.clone();
-        return Ok((label.clone(), LabelOrigin::AsWished { label }));
+        return Ok((label.clone(), LabelOrigin::AsRequested { label }));
     }
 
     let belongs_to_earlier_key = state.nodes.all().contains_key(requested);
     record.requested_label = belongs_to_earlier_key.then(|| requested.clone());
     let origin = LabelOrigin::NumberTaken {
         label: free_label.clone(),
-        wished: requested.clone(),
+        requested: requested.clone(),
     };
     Ok((free_label, origin))
 }
@@ -511,8 +514,8 @@ fn is_label_reserved(state: &KernelState, label: &NodeId) -> bool {
     };
 
     // Numbers are never reused, so one request for a very high number could exhaust them.
-    let next_number = state.max_number() + 1;
-    let is_too_high = number >= next_number + MAX_NUMBER_STEP;
+    let next_number = state.highest_node_number() + 1;
+    let is_too_high = number >= next_number + MAX_NODE_NUMBER_JUMP;
     is_too_high
         || state
             .nodes
@@ -523,13 +526,16 @@ fn is_label_reserved(state: &KernelState, label: &NodeId) -> bool {
 
 /// Returns whether a node reports, is reached by its peers, or has had no time to report yet.
 fn may_be_alive(state: &KernelState, now: Now, label: &NodeId) -> bool {
-    let node_state = state.verdicts(now).get(label).map(|verdict| verdict.state);
+    let node_state = state
+        .liveness_verdicts(now)
+        .get(label)
+        .map(|verdict| verdict.state);
     match node_state {
         Some(NodeState::Healthy | NodeState::Syncing | NodeState::Unreachable) => true,
         // A node that has not called since the registry started may still be alive. A managed node
         // is the exception: the process that is now registering is the one its instance runs.
         Some(NodeState::Starting) => state.nodes.all().get(label).is_some_and(|node| {
-            node.live.heard.is_some() || state.fleet.managed_of(&node.record).is_none()
+            node.volatile.last_seen_at.is_some() || state.fleet.managed_of(&node.record).is_none()
         }),
         _ => false,
     }

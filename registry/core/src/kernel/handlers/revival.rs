@@ -10,26 +10,26 @@ use std::collections::BTreeSet;
 use axolotl_common::NodeId;
 
 use crate::{
-    kernel::{fleet::lifecycle::Managed, state::KernelState},
+    kernel::{fleet::lifecycle::ManagedNode, state::KernelState},
     mutant,
     types::{
-        effect::Output,
-        instance::{Exit, InstanceOrigin, ListedInstance},
-        reason::Stop,
+        effect::TurnOutput,
+        instance::{InstanceExit, InstanceOrigin, ListedInstance},
+        reason::DeliberateStop,
     },
 };
 
 /// Decides from the runtime's first listing whether the whole chain is being started. If so, lets
 /// stopped nodes start again; otherwise records which of the `ended` instances somebody stopped.
-pub(super) fn look_back(
+pub(super) fn on_first_listing(
     state: &mut KernelState,
     ended: &[ListedInstance],
     nodes_with_data: &BTreeSet<NodeId>,
-    out: &mut Output,
+    out: &mut TurnOutput,
 ) {
     let is_starting_chain = state.fleet.was_shut_down()
         || state.provenance.is_unconfirmed()
-        || !state.fleet.managed().values().any(Managed::is_running)
+        || !state.fleet.managed().values().any(ManagedNode::is_running)
         || !quorum_may_be_running(state);
 
     if is_starting_chain {
@@ -45,14 +45,17 @@ pub(super) fn look_back(
 /// Returns the stopped nodes that are to run again when the whole chain starts: all of them if
 /// every node is stopped, and otherwise those that the chain needs.
 fn nodes_to_revive(state: &KernelState, nodes_with_data: &BTreeSet<NodeId>) -> Vec<NodeId> {
-    let is_needed = |managed: &Managed| {
+    let is_needed = |managed: &ManagedNode| {
         let record = &managed.record;
         let has_data =
-            record.origin == InstanceOrigin::Given || nodes_with_data.contains(&record.label);
-        let is_stopped_without_drain = record.stopped.is_some_and(|how| how != Stop::Drained);
+            record.origin == InstanceOrigin::External || nodes_with_data.contains(&record.label);
+        let is_stopped_without_drain = record
+            .stopped
+            .is_some_and(|how| how != DeliberateStop::Drained);
 
         // A restored or adopted store may not know which nodes have a seat.
-        let may_have_seat = state.provenance.is_unconfirmed() || state.is_member(&record.label);
+        let may_have_seat =
+            state.provenance.is_unconfirmed() || state.instance_has_or_gets_seat(&record.label);
 
         // A spare that stayed stopped would be removed, and its successor would need a state sync.
         let may_be_spare = state.rules.spare_nodes > 0
@@ -88,17 +91,17 @@ fn quorum_may_be_running(state: &KernelState) -> bool {
             Some(node) => state.fleet.managed_of(&node.record),
             None => state.fleet.managed().get(&member.node_id),
         };
-        managed.is_none_or(Managed::is_running)
+        managed.is_none_or(ManagedNode::is_running)
     });
     running.count() >= chain.validators.quorum()
 }
 
 /// Records the nodes that somebody stopped while no registry was running.
-fn note_unobserved_stops(state: &mut KernelState, ended: &[ListedInstance], out: &mut Output) {
+fn note_unobserved_stops(state: &mut KernelState, ended: &[ListedInstance], out: &mut TurnOutput) {
     for listed in ended {
         let label = &listed.instance.node;
-        let is_planned_restart = state.feature_requests.restarting.as_ref() == Some(label);
-        if listed.ended != Some(Exit::Clean) || is_planned_restart {
+        let is_planned_restart = state.feature_requests.restarting_instance.as_ref() == Some(label);
+        if listed.ended != Some(InstanceExit::Clean) || is_planned_restart {
             continue;
         }
         let Some(managed) = state.fleet.managed().get(label) else {
@@ -109,7 +112,9 @@ fn note_unobserved_stops(state: &mut KernelState, ended: &[ListedInstance], out:
         let is_exit_explained = record.stopped.is_some() || record.awaits_stop();
         let was_ever_started = record.generation > 0;
         if was_ever_started && !is_exit_explained {
-            state.fleet.stopped(label, Stop::WhileAway, out);
+            state
+                .fleet
+                .store_deliberate_stop(label, DeliberateStop::WhileRegistryDown, out);
         }
     }
 }

@@ -23,8 +23,8 @@ use crate::{
         settings::CoreSettings, signatures, state::KernelState,
     },
     types::{
-        call::{CallError, Signed},
-        effect::{Effect, Output},
+        call::{CallError, VerifiedCaller},
+        effect::{Effect, TurnOutput},
         refusal::{CallRefusal, RequestFieldFault},
     },
 };
@@ -59,25 +59,25 @@ impl ControlStream {
 
 /// What has been sent on a control stream, so that only changes are sent.
 #[derive(Clone, Debug, Default)]
-pub struct Sent {
+pub struct SentDirectives {
     /// The number of the last directive; at first, of the last one that the node had accepted. Each
     /// node has its own sequence, so that a number reported by one node cannot raise another's.
-    number: u64,
+    last_directive_number: u64,
     /// The registry start that was last introduced to the node.
-    met: Option<RegistryStart>,
+    introduced_start: Option<RegistryStart>,
     /// The number of the recovery record that was last sent.
-    recovered: Option<Epoch>,
+    recovery_epoch: Option<Epoch>,
     peers: Option<Vec<PeerEntry>>,
-    barred: Option<Vec<PublicKey>>,
+    barred_keys: Option<Vec<PublicKey>>,
     /// The numbers of the records that were sent, and still wait for a block to carry them.
-    records: Vec<Epoch>,
+    waiting_records: Vec<Epoch>,
 }
 
-impl Sent {
+impl SentDirectives {
     /// Returns the state of a new stream to a node whose last accepted directive had this number.
     pub fn after(number: u64) -> Self {
         Self {
-            number,
+            last_directive_number: number,
             ..Self::default()
         }
     }
@@ -94,8 +94,8 @@ impl Sent {
         // Send the newest recovery record, in case the node was away during that recovery.
         let recovery_record = chain.and_then(TrackedChain::newest_recovery);
         let recovery_epoch = recovery_record.map(|signed| signed.record.number);
-        if self.recovered != recovery_epoch {
-            self.recovered = recovery_epoch;
+        if self.recovery_epoch != recovery_epoch {
+            self.recovery_epoch = recovery_epoch;
             directives.extend(recovery_record.map(record_directive));
         }
 
@@ -105,9 +105,9 @@ impl Sent {
             directives.push(Directive::Peers { peers });
         }
 
-        let keys = discovery::barred(state);
-        if versions.charter && self.barred.as_ref() != Some(&keys) {
-            self.barred = Some(keys.clone());
+        let keys = discovery::barred_keys(state);
+        if versions.charter && self.barred_keys.as_ref() != Some(&keys) {
+            self.barred_keys = Some(keys.clone());
             directives.push(Directive::Bar { keys });
         }
 
@@ -118,12 +118,12 @@ impl Sent {
             .and_then(TrackedChain::open_proposal)
             .map(|proposal| proposal.signed)
             .filter(|proposal| Some(*proposal) != pending);
-        let already_sent = std::mem::take(&mut self.records);
+        let already_sent = std::mem::take(&mut self.waiting_records);
         for signed in earlier_proposal.into_iter().chain(pending) {
             if !can_send_record(signed, versions) {
                 continue;
             }
-            self.records.push(signed.record.number);
+            self.waiting_records.push(signed.record.number);
             if !already_sent.contains(&signed.record.number) {
                 directives.push(record_directive(signed));
             }
@@ -164,25 +164,25 @@ fn owner_changes_after(chain: &TrackedChain, epoch: Epoch) -> Vec<SignedRecord> 
 }
 
 /// Opens and closes control streams, and decides what is sent on them.
-pub(crate) struct Streams<'a> {
+pub(crate) struct ControlStreamHandler<'a> {
     pub(crate) state: &'a mut KernelState,
     pub(crate) recovery: &'a Recovery,
     pub(crate) settings: &'a CoreSettings,
-    pub(crate) out: &'a mut Output,
+    pub(crate) out: &'a mut TurnOutput,
 }
 
-impl Streams<'_> {
-    /// Opens a stream with this `number` for the node that signed the request, and ends the node's
+impl ControlStreamHandler<'_> {
+    /// Opens a stream with this `last_directive_number` for the node that signed the request, and ends the node's
     /// older stream. `last_accepted` is the number of the last directive that the node accepted.
     pub(crate) fn open(
         &mut self,
-        signed: Signed,
+        signed: VerifiedCaller,
         last_accepted: u64,
         number: u64,
     ) -> Result<ControlStream, CallError> {
         self.state
             .nodes
-            .count(self.out.at.now, &signed.key, signed.counter)?;
+            .check_replay_and_rate(self.out.at.now, &signed.key, signed.counter)?;
         if last_accepted > MAX_DIRECTIVE_NUMBER {
             let fault = RequestFieldFault::TooLarge {
                 max: MAX_DIRECTIVE_NUMBER,
@@ -196,7 +196,7 @@ impl Streams<'_> {
             .nodes
             .by_key(&signed.key)
             .ok_or(CallRefusal::UnknownKey)?;
-        let has_older_stream = node.live.stream != 0;
+        let has_older_stream = node.volatile.stream_number != 0;
         let label = node.record.label.clone();
         self.state.nodes.set_stream(&label, number);
 
@@ -216,13 +216,13 @@ impl Streams<'_> {
     /// Signs and returns the directives that are to be sent on a stream now, with the updated
     /// `sent`: changed lists, records that wait for a block, and the node's queued directives.
     /// Returns `None` if a newer stream has replaced this one.
-    pub(crate) fn orders(
+    pub(crate) fn next_directives(
         &mut self,
         stream: &ControlStream,
-        mut sent: Sent,
-    ) -> Option<(Vec<SignedDirective>, Sent)> {
+        mut sent: SentDirectives,
+    ) -> Option<(Vec<SignedDirective>, SentDirectives)> {
         let node = self.state.nodes.all().get(&stream.label)?;
-        if node.live.stream != stream.number {
+        if node.volatile.stream_number != stream.number {
             return None;
         }
         let recipient = node.record.public_key;
@@ -233,14 +233,14 @@ impl Streams<'_> {
         let mut directives = Vec::new();
 
         // Introduce the registry's start first: the node decides by it whether to accept the rest.
-        let current_start = self.recovery.memory().starts.last().copied();
-        if sent.met != current_start {
-            sent.met = current_start;
+        let current_start = self.recovery.durable().starts.last().copied();
+        if sent.introduced_start != current_start {
+            sent.introduced_start = current_start;
             directives.push(self.recovery.introduction());
 
             // Send both lists again. If the node refused the previous start, it dropped them.
             sent.peers = None;
-            sent.barred = None;
+            sent.barred_keys = None;
         }
 
         if access::check_access(self.state, &node.record).is_ok() {
@@ -259,7 +259,7 @@ impl Streams<'_> {
             _ => Vec::new(),
         };
 
-        directives.extend(self.state.nodes.take_orders(&stream.label));
+        directives.extend(self.state.nodes.take_queued_directives(&stream.label));
 
         let chain_id = chain.map_or(0, |chain| chain.document.chain().id.0);
         let form = signatures::directive_form(self.state, self.settings, &recipient);
@@ -271,8 +271,13 @@ impl Streams<'_> {
                 Vec::new()
             };
 
-            sent.number += 1;
-            let unsigned = SignedDirective::unsigned(chain_id, recipient, sent.number, directive);
+            sent.last_directive_number += 1;
+            let unsigned = SignedDirective::unsigned(
+                chain_id,
+                recipient,
+                sent.last_directive_number,
+                directive,
+            );
             let signature = self
                 .settings
                 .authority
@@ -290,7 +295,7 @@ impl Streams<'_> {
     /// Records that a stream has closed. That suggests, but never proves, that the node has exited.
     pub(crate) fn close(&mut self, stream: &ControlStream) {
         if let Some(node) = self.state.nodes.all().get(&stream.label)
-            && node.live.stream == stream.number
+            && node.volatile.stream_number == stream.number
         {
             self.state.nodes.set_stream(&stream.label, 0);
             tracing::debug!(node = %stream.label, "control stream closed");
@@ -299,15 +304,15 @@ impl Streams<'_> {
 
     /// Checks and logs a node's answer to a directive. If the answer concerns a recovery, returns
     /// that part, with the node's reason if it refused the directive.
-    pub(crate) fn answer(
+    pub(crate) fn on_answer(
         &mut self,
-        signed: Signed,
+        signed: VerifiedCaller,
         answer: ControlAnswer,
     ) -> Result<Option<(RecoveryAnswer, Option<Notice>)>, CallError> {
         self.state
             .nodes
-            .count(self.out.at.now, &signed.key, signed.counter)?;
-        self.state.nodes.speaks_for(&signed.key, &answer.node_id)?;
+            .check_replay_and_rate(self.out.at.now, &signed.key, signed.counter)?;
+        self.state.nodes.check_label(&signed.key, &answer.node_id)?;
 
         let refusal = answer.refusal;
         notices::check("refusal", refusal.as_ref())?;
@@ -319,8 +324,8 @@ impl Streams<'_> {
                 seal_preview.and_then(|preview| preview.veto.as_ref()),
             )?;
 
-            let known_starts = &self.recovery.memory().starts;
-            if !is_credible(recovery, known_starts, self.state.generation) {
+            let known_starts = &self.recovery.durable().starts;
+            if !is_credible(recovery, known_starts, self.state.authority_generation) {
                 return Err(CallRefusal::Invalid {
                     field: "recovery",
                     fault: RequestFieldFault::NotCredible,

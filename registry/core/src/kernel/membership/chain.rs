@@ -24,11 +24,11 @@ use axolotl_common::{
 
 use super::{
     proposals::{ProposalOutcome, TrackedProposal},
-    tenures::Tenures,
+    tenures::OwnershipHistory,
 };
 use crate::{
     Now,
-    kernel::{recovery::Epochs, settings::CoreSettings},
+    kernel::{recovery::KnownEpochs, settings::CoreSettings},
 };
 
 /// Number of blocks within which a block must carry a planned record, counted from the head when
@@ -45,7 +45,7 @@ pub const RECORD_TIMEOUT: Now = Now::from_secs(3);
 /// Replaces [`RECORD_TIMEOUT`] once replaced records have used half of the numbers that may lie
 /// between two epochs ([`MAX_EPOCH_STEP`]). The other half then lasts for days, in which an
 /// operator can find out why the validators do not agree.
-pub const RECORD_TIMEOUT_LATE: Now = Now::from_secs(600);
+pub const SLOW_RECORD_TIMEOUT: Now = Now::from_secs(600);
 /// A record is given up only when the chain is this many blocks beyond its expiry, because a node
 /// does not read the height and the epoch of its heartbeat at the same instant.
 const EXPIRY_SLACK_BLOCKS: u64 = 5;
@@ -62,17 +62,17 @@ pub struct TrackedChain {
     /// The validator set of each record.
     sets: ValidatorSets,
     /// For each proposal, the change that it proposes and the epoch that it succeeds.
-    motions: BTreeMap<Epoch, (ProposedChange, Epoch)>,
+    proposed_changes: BTreeMap<Epoch, (ProposedChange, Epoch)>,
     /// For the hash of each record whose epoch has ended, the epoch that followed it.
     successors: BTreeMap<Hash, Epoch>,
     /// The owners of the epochs up to the one in force.
-    pub tenures: Tenures,
+    pub ownership_history: OwnershipHistory,
     /// Keys that a record has named as validators.
-    named: BTreeMap<PublicKey, SeatSpan>,
+    seat_spans: BTreeMap<PublicKey, SeatSpan>,
     /// The newest restart record.
     last_restart: Option<Epoch>,
     /// Height and hash of the blocks that recovery and forced records made final.
-    bases: BTreeSet<(Height, Hash)>,
+    recovery_bases: BTreeSet<(Height, Hash)>,
     /// Validators of the epoch in force.
     pub validators: ValidatorSet,
     /// The last epoch that began with accepted data loss; 0 if none did.
@@ -82,7 +82,7 @@ pub struct TrackedChain {
     /// Parameters that the genesis and the records of the lineage set.
     pub params: ParamsSchedule,
     /// The last parameter record in the lineage.
-    pub params_epoch: Option<Epoch>,
+    pub last_params_epoch: Option<Epoch>,
     /// Highest version of the parameter records in the lineage; 0 if there are none.
     pub params_version: u32,
     /// Whether the lineage reaches back to the genesis. After a restart from a snapshot it does
@@ -90,9 +90,9 @@ pub struct TrackedChain {
     pub has_all_records: bool,
     /// Whether the lineage starts with a restart record that is signed in the short form. An
     /// earlier record, which this store lacks, must then have enabled that form.
-    restarted_short: bool,
+    starts_with_short_form_restart: bool,
     /// The newest signed record, if it is not in force yet. A block may still carry the planned
-    /// records that it replaced: see [`Self::waiting`].
+    /// records that it replaced: see [`Self::carriable_records`].
     pub pending: Option<SignedRecord>,
     /// When this process signed the pending record.
     pub pending_since: Now,
@@ -125,12 +125,12 @@ pub struct ChainReport {
     /// The epoch that governs the next block.
     pub epoch: Epoch,
     /// Hash of that epoch's record.
-    pub record: Option<Hash>,
+    pub record_hash: Option<Hash>,
 }
 
 /// What has become of the pending record, according to the nodes' reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum EpochNews {
+pub enum PendingRecordOutcome {
     /// The pending record, or one that it replaced, is in force.
     InForce(Epoch),
     /// The pending record expired.
@@ -148,18 +148,18 @@ impl TrackedChain {
 
         Self {
             sets: [(number, validators.clone())].into(),
-            named: named.collect(),
+            seat_spans: named.collect(),
             last_restart: (record.record.kind == RecordKind::Restart).then_some(number),
-            bases: BTreeSet::new(),
-            motions: BTreeMap::new(),
+            recovery_bases: BTreeSet::new(),
+            proposed_changes: BTreeMap::new(),
             successors: BTreeMap::new(),
-            tenures: Tenures::of([&record.record].into_iter()),
+            ownership_history: OwnershipHistory::of([&record.record].into_iter()),
             authorities: document.axolotl().authorities(),
             params: ChainParams::of_genesis(&document).into(),
-            params_epoch: None,
+            last_params_epoch: None,
             params_version: 0,
             has_all_records: true,
-            restarted_short: false,
+            starts_with_short_form_restart: false,
             timeline: Epoch(0),
             document,
             records: [(number, record)].into(),
@@ -178,7 +178,7 @@ impl TrackedChain {
 
         for member in set.members() {
             let span = self
-                .named
+                .seat_spans
                 .entry(member.public_key)
                 .or_insert(SeatSpan::of(number));
             span.first = span.first.min(number);
@@ -196,14 +196,16 @@ impl TrackedChain {
         if let Some(predecessor) = predecessor
             && let Some(change) = ProposedChange::of(predecessor, record)
         {
-            self.motions.insert(number, (change, predecessor.epoch()));
+            self.proposed_changes
+                .insert(number, (change, predecessor.epoch()));
         } else {
             // This record is no proposal, but it may replace one with the same number.
-            self.motions.remove(&number);
+            self.proposed_changes.remove(&number);
         }
 
         if let Some(handover) = &record.handover {
-            self.bases.insert((record.base_height, handover.base));
+            self.recovery_bases
+                .insert((record.base_height, handover.base));
         }
         self.records.insert(number, signed);
     }
@@ -221,7 +223,7 @@ impl TrackedChain {
             .lineage()
             .map(|record| (record.succeeds, record.number))
             .collect();
-        self.tenures = Tenures::of(self.lineage());
+        self.ownership_history = OwnershipHistory::of(self.lineage());
 
         let last_data_loss = self
             .records
@@ -234,7 +236,7 @@ impl TrackedChain {
             .unwrap_or_default();
 
         self.forks = self.forks_in_force();
-        (self.params, self.params_epoch) = self.params_in_force();
+        (self.params, self.last_params_epoch) = self.params_in_force();
         self.params_version = self
             .lineage()
             .filter_map(|record| record.kind.params())
@@ -244,7 +246,7 @@ impl TrackedChain {
 
         let oldest_epoch = self.lineage().last().map(|record| record.number);
         self.has_all_records = oldest_epoch == Some(Epoch(0));
-        self.restarted_short = oldest_epoch
+        self.starts_with_short_form_restart = oldest_epoch
             .and_then(|number| self.records.get(&number))
             .is_some_and(|signed| self.is_short_form_restart(signed));
     }
@@ -266,13 +268,14 @@ impl TrackedChain {
     }
 
     /// Returns whether the chain has adopted the short form of signatures.
-    pub fn signs_short(&self) -> bool {
-        self.params.newest().short_signatures || self.restarted_short
+    pub fn uses_short_signatures(&self) -> bool {
+        self.params.newest().short_signatures || self.starts_with_short_form_restart
     }
 
     /// Returns the bytes that the authority must sign for a new record.
-    pub fn message_of(&self, record: &EpochRecord) -> Vec<u8> {
-        let form = SignatureForm::short_if(self.signs_short() || record.enables_short_form());
+    pub fn bytes_to_sign(&self, record: &EpochRecord) -> Vec<u8> {
+        let form =
+            SignatureForm::short_if(self.uses_short_signatures() || record.enables_short_form());
         record.signable(&self.document.chain()).bytes(form)
     }
 
@@ -334,7 +337,7 @@ impl TrackedChain {
 
     /// Returns the proposal with this number, and its outcome.
     pub fn proposal(&self, epoch: Epoch) -> Option<TrackedProposal<'_>> {
-        let (change, old_epoch) = self.motions.get(&epoch)?;
+        let (change, old_epoch) = self.proposed_changes.get(&epoch)?;
         let signed = self.records.get(&epoch)?;
         let old_set = self.sets.get(old_epoch)?;
 
@@ -344,32 +347,34 @@ impl TrackedChain {
             .and_then(|number| self.records.get(number))
             .map(|successor| &successor.record);
         let next_change = self
-            .motions
+            .proposed_changes
             .range(epoch..)
             .nth(1)
             .map(|(_, (next_change, _))| next_change);
 
-        // While a recovery's record is pending, `waiting` returns nothing. The proposal then stays
+        // While a recovery's record is pending, `carriable_records` returns nothing. The proposal then stays
         // open until that record is in force and determines the outcome.
         let is_recovery_pending = self
             .pending
             .as_ref()
             .is_some_and(|pending| pending.record.kind.takes_effect_between_blocks());
-        let may_still_be_carried =
-            is_recovery_pending || self.waiting().any(|waiting| waiting.record.number == epoch);
+        let may_still_be_carried = is_recovery_pending
+            || self
+                .carriable_records()
+                .any(|waiting| waiting.record.number == epoch);
 
         let proposal = TrackedProposal {
             signed,
-            old: old_set,
-            motion: change,
-            fate: ProposalOutcome::Open,
+            old_set,
+            change,
+            outcome: ProposalOutcome::Open,
         };
-        Some(proposal.judged(successor, next_change, may_still_be_carried))
+        Some(proposal.with_outcome(successor, next_change, may_still_be_carried))
     }
 
     /// Returns all proposals, newest first.
     pub fn proposals(&self) -> impl Iterator<Item = TrackedProposal<'_>> {
-        self.motions
+        self.proposed_changes
             .keys()
             .rev()
             .filter_map(|epoch| self.proposal(*epoch))
@@ -380,7 +385,7 @@ impl TrackedChain {
     pub fn open_proposal(&self) -> Option<TrackedProposal<'_>> {
         self.proposals()
             .next()
-            .filter(|proposal| proposal.fate == ProposalOutcome::Open)
+            .filter(|proposal| proposal.outcome == ProposalOutcome::Open)
     }
 
     /// Returns the open proposal, if it is a parameter record.
@@ -408,18 +413,18 @@ impl TrackedChain {
     /// Returns the newest fork that a node must know to follow the chain, including the forks of
     /// records that a block may still carry.
     pub fn newest_fork(&self) -> Fork {
-        let upcoming_forks = self
-            .waiting()
-            .filter_map(|signed| match signed.record.kind {
-                RecordKind::Fork(change) => change.fork(),
-                _ => None,
-            });
+        let upcoming_forks =
+            self.carriable_records()
+                .filter_map(|signed| match signed.record.kind {
+                    RecordKind::Fork(change) => change.fork(),
+                    _ => None,
+                });
         upcoming_forks.fold(self.forks.newest(), Fork::max)
     }
 
     /// Returns whether any record names this key as a validator.
     pub fn has_named(&self, key: &PublicKey) -> bool {
-        self.named.contains_key(key)
+        self.seat_spans.contains_key(key)
     }
 
     /// Returns the label under which a key has a seat in an epoch.
@@ -435,7 +440,7 @@ impl TrackedChain {
     }
 
     /// Returns whether any record names a validator with this label.
-    pub fn has_labelled(&self, label: &NodeId) -> bool {
+    pub fn has_validator_with_label(&self, label: &NodeId) -> bool {
         self.sets
             .values()
             .flat_map(ValidatorSet::members)
@@ -455,7 +460,7 @@ impl TrackedChain {
     /// Returns the planned records that a block may still carry, in ascending order: the pending
     /// one, and those that it replaced before they had expired. Returns none unless a planned
     /// record is pending.
-    pub fn waiting(&self) -> impl Iterator<Item = &SignedRecord> {
+    pub fn carriable_records(&self) -> impl Iterator<Item = &SignedRecord> {
         // The base of the pending record is the head at the time of its signing.
         let pending_base = match &self.pending {
             Some(pending) if pending.record.kind.is_planned() => Some(pending.record.base_height),
@@ -476,8 +481,8 @@ impl TrackedChain {
 
     /// Returns the members of every record that may take force: the pending one, and those that it
     /// replaced. A member may appear more than once.
-    pub fn called(&self) -> impl Iterator<Item = &Member> {
-        let records = self.pending.iter().chain(self.waiting());
+    pub fn upcoming_members(&self) -> impl Iterator<Item = &Member> {
+        let records = self.pending.iter().chain(self.carriable_records());
         records.flat_map(|signed| &signed.record.members)
     }
 
@@ -488,7 +493,8 @@ impl TrackedChain {
             .proposals()
             .take(1)
             .filter(|proposal| {
-                proposal.is_alive() && matches!(proposal.motion, ProposedChange::Owners { .. })
+                proposal.may_take_effect()
+                    && matches!(proposal.change, ProposedChange::Owners { .. })
             })
             .filter_map(|proposal| proposal.signed.record.ownership.as_deref());
         self.validators.ownership().into_iter().chain(proposed)
@@ -496,13 +502,13 @@ impl TrackedChain {
 
     /// Returns whether the charter bars a node, or the owner of its last seat has revoked it.
     pub fn bars(&self, node: &PublicKey) -> bool {
-        self.validators
-            .ownership()
-            .is_some_and(|ownership| ownership.is_barred(node, self.tenures.seats.get(node)))
+        self.validators.ownership().is_some_and(|ownership| {
+            ownership.is_barred(node, self.ownership_history.last_owner_by_node.get(node))
+        })
     }
 
     /// Returns the pending record if it waits for the external signer.
-    pub fn unsigned(&self) -> Option<&SignedRecord> {
+    pub fn unsigned_record(&self) -> Option<&SignedRecord> {
         let pending = self.pending.as_ref();
         pending.filter(|signed| signed.signature.is_missing())
     }
@@ -511,7 +517,7 @@ impl TrackedChain {
     pub fn replaceable_at(&self) -> Now {
         // Each replacement uses up an epoch number. Wait for the signature, or the numbers would
         // run out while the signer is unavailable.
-        if self.unsigned().is_some() {
+        if self.unsigned_record().is_some() {
             return Now::MAX;
         }
 
@@ -520,14 +526,14 @@ impl TrackedChain {
         let timeout = if used_numbers < MAX_EPOCH_STEP / 2 {
             RECORD_TIMEOUT
         } else {
-            RECORD_TIMEOUT_LATE
+            SLOW_RECORD_TIMEOUT
         };
         self.pending_since + timeout
     }
 
     /// Returns the view of the epochs and records that a recovery needs.
-    pub fn epochs(&self) -> Epochs<'_> {
-        let mut planned_epochs = self.waiting().map(|signed| signed.record.number);
+    pub fn epochs(&self) -> KnownEpochs<'_> {
+        let mut planned_epochs = self.carriable_records().map(|signed| signed.record.number);
         let oldest_planned = planned_epochs.next();
         let newest_planned = planned_epochs.last().or(oldest_planned);
         let pending_recovery = self
@@ -536,15 +542,15 @@ impl TrackedChain {
             .filter(|signed| signed.record.kind.takes_effect_between_blocks())
             .map(|signed| signed.record.number);
 
-        Epochs {
+        KnownEpochs {
             chain: self.document.chain(),
             sets: &self.sets,
             origin: self.document.origin(),
-            bases: &self.bases,
+            recovery_bases: &self.recovery_bases,
             in_force: self.validators.epoch(),
-            planned: newest_planned,
-            first_planned: oldest_planned,
-            signed: pending_recovery,
+            newest_planned,
+            oldest_planned,
+            pending_recovery,
             authorities: &self.authorities,
         }
     }
@@ -575,7 +581,7 @@ impl TrackedChain {
         key: PublicKey,
         epoch: Epoch,
     ) -> impl Iterator<Item = (&ValidatorSet, &SignedRecord)> {
-        let span = self.named.get(&key).filter(|span| epoch <= span.last);
+        let span = self.seat_spans.get(&key).filter(|span| epoch <= span.last);
 
         span.into_iter()
             .flat_map(move |span| self.sets.range(epoch.max(span.first)..=span.last))
@@ -645,7 +651,7 @@ impl TrackedChain {
             }
         }
 
-        Some(settings.sign(&self.message_of(&record), record))
+        Some(settings.sign(&self.bytes_to_sign(&record), record))
     }
 
     /// Signs a record that changes the forks or parameters of the chain, and no validator.
@@ -674,7 +680,7 @@ impl TrackedChain {
             .ownership()
             .map(|ownership| Box::new(ownership.for_next_epoch()));
         let record = self.next_record(kind, members, ownership, head, settings);
-        Some(settings.sign(&self.message_of(&record), record))
+        Some(settings.sign(&self.bytes_to_sign(&record), record))
     }
 
     /// Returns the height from which a record of this kind is void, if it is signed at `head`.
@@ -750,7 +756,7 @@ impl TrackedChain {
             // while this record is pending. So this record must not expire before those proposals.
             let latest_proposal_expiry = self
                 .proposals()
-                .take_while(|proposal| proposal.old.epoch() == self.validators.epoch())
+                .take_while(|proposal| proposal.old_set.epoch() == self.validators.epoch())
                 .filter_map(|proposal| proposal.signed.record.expiry_height)
                 .max();
             record.expiry_height = Some(own_expiry).max(latest_proposal_expiry);
@@ -760,18 +766,18 @@ impl TrackedChain {
 
     /// Returns how many of `set_size` validators must report something before it counts as true:
     /// one more than can be Byzantine.
-    pub(crate) fn enough(&self, set_size: usize) -> usize {
+    pub(crate) fn min_credible_reports(&self, set_size: usize) -> usize {
         self.validators.rule().byzantine_faults(set_size) + 1
     }
 
     /// Determines from the nodes' heads and epochs what has become of the pending record, and of
     /// those that it replaced. Returns `None` if no record is pending, or its outcome is open.
-    pub fn news(&self, reports: &[ChainReport]) -> Option<EpochNews> {
+    pub fn pending_outcome(&self, reports: &[ChainReport]) -> Option<PendingRecordOutcome> {
         let pending = self.pending.as_ref()?;
 
-        for signed in self.waiting().chain([pending]) {
+        for signed in self.carriable_records().chain([pending]) {
             if self.is_reported_in_force(&signed.record, reports) {
-                return Some(EpochNews::InForce(signed.record.number));
+                return Some(PendingRecordOutcome::InForce(signed.record.number));
             }
         }
 
@@ -785,9 +791,9 @@ impl TrackedChain {
                     && report.epoch == self.validators.epoch()
             })
             .count();
-        let is_void = validators_past_expiry >= self.enough(self.validators.len())
-            && self.unsigned().is_none();
-        is_void.then_some(EpochNews::Void(pending.record.number))
+        let is_void = validators_past_expiry >= self.min_credible_reports(self.validators.len())
+            && self.unsigned_record().is_none();
+        is_void.then_some(PendingRecordOutcome::Void(pending.record.number))
     }
 
     /// Returns whether enough members of a record report that they are in its epoch.
@@ -799,7 +805,7 @@ impl TrackedChain {
             .iter()
             .filter(|report| {
                 report.epoch == record.number
-                    && report.record.is_none_or(|reported| reported == hash)
+                    && report.record_hash.is_none_or(|reported| reported == hash)
                     && is_member(report.key)
             })
             .count();
@@ -809,7 +815,7 @@ impl TrackedChain {
         let needed = if record.kind.takes_effect_between_blocks() {
             1
         } else {
-            self.enough(record.members.len())
+            self.min_credible_reports(record.members.len())
         };
         members_in_epoch >= needed
     }
@@ -817,12 +823,12 @@ impl TrackedChain {
     /// Returns the highest unknown epoch that validators report, if more of them report a record
     /// that the store lacks than can be Byzantine. Either the store is then older than the chain,
     /// or somebody else signs with the authority key.
-    pub fn is_outdated(&self, reports: &[ChainReport]) -> Option<Epoch> {
+    pub fn reported_unknown_epoch(&self, reports: &[ChainReport]) -> Option<Epoch> {
         let chain = self.document.chain();
         let is_in_store = |report: &ChainReport| {
             self.records.get(&report.epoch).is_some_and(|signed| {
                 let has_same_hash = |reported| reported == signed.record.hash(&chain);
-                report.record.is_none_or(has_same_hash)
+                report.record_hash.is_none_or(has_same_hash)
             })
         };
 
@@ -833,7 +839,7 @@ impl TrackedChain {
             .filter(|report| report.epoch >= in_force && !is_in_store(report))
             .map(|report| report.epoch)
             .collect();
-        if unknown_epochs.len() < self.enough(self.validators.len()) {
+        if unknown_epochs.len() < self.min_credible_reports(self.validators.len()) {
             return None;
         }
         unknown_epochs.into_iter().max()

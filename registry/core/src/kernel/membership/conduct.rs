@@ -6,14 +6,14 @@ use std::{collections::BTreeMap, time::Duration};
 
 use axolotl_common::{NodeId, PublicKey};
 
-use super::votes::Silence;
+use super::votes::VoteSilence;
 use crate::{
     Now,
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, Output},
-        node::{Equivocation, NodeRecord, Swap},
-        stored::{Stored, Write},
+        effect::{Effect, TurnOutput},
+        node::{Equivocation, LostVotesSwap, NodeRecord},
+        stored::{StoreContents, StoreWrite},
     },
 };
 
@@ -22,18 +22,18 @@ pub const SWAP_INTERVAL: Duration = Duration::from_secs(600);
 
 /// What validators have reported about one another.
 #[derive(Clone, Debug)]
-pub struct Conduct {
+pub struct ValidatorConduct {
     leader: Option<NodeId>,
-    silences: BTreeMap<PublicKey, Silence>,
-    swap: Option<LastSwap>,
+    silences: BTreeMap<PublicKey, VoteSilence>,
+    last_swap: Option<LastSwap>,
     /// For each key that equivocated, since when this process has known that, and the proof.
     equivocations: BTreeMap<PublicKey, (Now, Equivocation)>,
 }
 
-impl Conduct {
-    pub(crate) fn restored(stored: &Stored, wall_ms: u64) -> Self {
+impl ValidatorConduct {
+    pub(crate) fn restored(stored: &StoreContents, wall_ms: u64) -> Self {
         let last_swap = stored
-            .swap
+            .last_swap
             .clone()
             .map(|swap| LastSwap::restored(swap, wall_ms));
         let equivocations = stored
@@ -45,7 +45,7 @@ impl Conduct {
         Self {
             leader: None,
             silences: BTreeMap::new(),
-            swap: last_swap,
+            last_swap,
             equivocations,
         }
     }
@@ -55,13 +55,13 @@ impl Conduct {
     }
 
     /// Returns the members whose votes do not arrive.
-    pub fn silences(&self) -> &BTreeMap<PublicKey, Silence> {
+    pub fn silences(&self) -> &BTreeMap<PublicKey, VoteSilence> {
         &self.silences
     }
 
     /// Returns the last replacement of a running validator whose votes did not arrive.
     pub(crate) fn last_swap(&self) -> Option<&LastSwap> {
-        self.swap.as_ref()
+        self.last_swap.as_ref()
     }
 
     /// Returns the keys that signed two conflicting messages, and since when that is known.
@@ -71,30 +71,37 @@ impl Conduct {
 
     /// Returns whether this node lost its seat in the last swap, and has not restarted since. If it
     /// got a seat again, its votes would probably still not arrive.
-    pub fn is_muted(&self, record: &NodeRecord) -> bool {
-        self.swap.as_ref().is_some_and(|LastSwap { swap, .. }| {
-            swap.replaced == record.public_key && swap.incarnation == record.incarnation
-        })
+    pub fn was_swapped_out_and_not_restarted(&self, record: &NodeRecord) -> bool {
+        self.last_swap
+            .as_ref()
+            .is_some_and(|LastSwap { swap, .. }| {
+                swap.replaced == record.public_key && swap.incarnation == record.incarnation
+            })
     }
 
     pub(crate) fn set_leader(&mut self, leader: Option<NodeId>) {
         self.leader = leader;
     }
 
-    pub(crate) fn set_silences(&mut self, silences: BTreeMap<PublicKey, Silence>) {
+    pub(crate) fn set_silences(&mut self, silences: BTreeMap<PublicKey, VoteSilence>) {
         self.silences = silences;
     }
 
     /// Stores a swap that has just been decided.
-    pub(crate) fn swapped(&mut self, last_swap: LastSwap, out: &mut Output) {
-        out.persist(Write::Swap(last_swap.swap.clone()));
-        self.swap = Some(last_swap);
+    pub(crate) fn record_swap(&mut self, last_swap: LastSwap, out: &mut TurnOutput) {
+        out.persist(StoreWrite::LostVotesSwap(last_swap.swap.clone()));
+        self.last_swap = Some(last_swap);
     }
 
     /// Stores an equivocation whose signatures were checked.
-    pub(crate) fn equivocated(&mut self, node: NodeId, proof: Equivocation, out: &mut Output) {
+    pub(crate) fn record_equivocation(
+        &mut self,
+        node: NodeId,
+        proof: Equivocation,
+        out: &mut TurnOutput,
+    ) {
         let now = out.at.now;
-        out.persist(Write::Equivocation(Box::new(proof.clone())));
+        out.persist(StoreWrite::Equivocation(Box::new(proof.clone())));
         out.event(&ClusterEvent::Equivocated {
             node,
             symptom: proof.symptom(now, now),
@@ -109,19 +116,19 @@ impl Conduct {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LastSwap {
     /// The swap as it is stored.
-    pub swap: Swap,
+    pub swap: LostVotesSwap,
     /// No other swap happens before this time, on the clock of this process.
-    pub until: Now,
+    pub next_swap_allowed_at: Now,
 }
 
 impl LastSwap {
     /// Restores a swap in a process that starts at the wall-clock time `wall_ms`.
-    pub(crate) fn restored(swap: Swap, wall_ms: u64) -> Self {
+    pub(crate) fn restored(swap: LostVotesSwap, wall_ms: u64) -> Self {
         // The clock of the process starts at zero, so the remaining time is also the deadline.
         let elapsed = Duration::from_millis(wall_ms.saturating_sub(swap.at_ms));
         Self {
             swap,
-            until: SWAP_INTERVAL.saturating_sub(elapsed),
+            next_swap_allowed_at: SWAP_INTERVAL.saturating_sub(elapsed),
         }
     }
 }

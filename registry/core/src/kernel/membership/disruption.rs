@@ -13,7 +13,7 @@ use axolotl_common::{Epoch, Member, NodeId};
 
 /// What the runtime must know about the validators, to limit how many it evicts at once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Budget {
+pub struct DisruptionBudget {
     /// The epoch in force.
     pub epoch: Epoch,
     /// Number of validators that must stay available. With 0, all of them may be stopped.
@@ -22,41 +22,41 @@ pub struct Budget {
     pub validators: BTreeSet<NodeId>,
     /// Instances whose nodes have no seat, or are about to lose it. An instance that is in neither
     /// set keeps its previous classification.
-    pub others: BTreeSet<NodeId>,
+    pub non_validators: BTreeSet<NodeId>,
 }
 
 /// Tracks the budget that the runtime has applied, and the record that waits for a new budget.
 #[derive(Clone, Debug, Default)]
-pub struct Disruption {
+pub struct DisruptionTracker {
     /// The budget that the runtime has applied; `None` if it has applied none.
-    applied: Option<Budget>,
+    applied_budget: Option<DisruptionBudget>,
     /// Members of a record that will be signed once the runtime has applied a budget for them.
-    next: Option<Vec<Member>>,
+    waiting_members: Option<Vec<Member>>,
 }
 
-impl Disruption {
-    pub(crate) fn applied(&self) -> Option<&Budget> {
-        self.applied.as_ref()
+impl DisruptionTracker {
+    pub(crate) fn applied_budget(&self) -> Option<&DisruptionBudget> {
+        self.applied_budget.as_ref()
     }
 
     /// Returns the members of the record that waits for its budget.
-    pub(crate) fn held(&self) -> Option<&[Member]> {
-        self.next.as_deref()
+    pub(crate) fn waiting_members(&self) -> Option<&[Member]> {
+        self.waiting_members.as_deref()
     }
 
     /// Records that a record with these members waits for its budget.
-    pub(crate) fn hold(&mut self, members: &[Member]) {
-        self.next = Some(members.to_vec());
+    pub(crate) fn set_waiting_members(&mut self, members: &[Member]) {
+        self.waiting_members = Some(members.to_vec());
     }
 
     /// Records that the runtime has applied `budget`. Returns whether a record is waiting.
-    pub(crate) fn apply(&mut self, budget: Budget) -> bool {
-        self.applied = Some(budget);
-        self.next.is_some()
+    pub(crate) fn on_budget_applied(&mut self, budget: DisruptionBudget) -> bool {
+        self.applied_budget = Some(budget);
+        self.waiting_members.is_some()
     }
 
     /// Forgets the waiting record, because it can be signed now or is no longer planned.
-    pub(crate) fn give_up(&mut self) {
-        self.next = None;
+    pub(crate) fn clear_waiting_members(&mut self) {
+        self.waiting_members = None;
     }
 }

@@ -36,11 +36,11 @@ pub struct TrackedProposal<'a> {
     /// The record, with the approvals that validators have reported.
     pub signed: &'a SignedRecord,
     /// The validator set that the record succeeds.
-    pub old: &'a ValidatorSet,
+    pub old_set: &'a ValidatorSet,
     /// The change that the record proposes.
-    pub motion: &'a ProposedChange,
+    pub change: &'a ProposedChange,
     /// What has become of the proposal.
-    pub fate: ProposalOutcome<'a>,
+    pub outcome: ProposalOutcome<'a>,
 }
 
 impl<'a> TrackedProposal<'a> {
@@ -51,22 +51,22 @@ impl<'a> TrackedProposal<'a> {
 
     /// Describes the change.
     pub fn describe(&self) -> String {
-        describe(self.old, &self.signed.record)
+        describe(self.old_set, &self.signed.record)
     }
 
     /// Returns whether the change may still take effect, by this record or by a reissued one.
-    pub fn is_alive(&self) -> bool {
-        *self.motion != ProposedChange::WITHDRAWAL
+    pub fn may_take_effect(&self) -> bool {
+        *self.change != ProposedChange::WITHDRAWAL
             && matches!(
-                self.fate,
+                self.outcome,
                 ProposalOutcome::Open | ProposalOutcome::Displaced(_)
             )
     }
 
     /// Returns whether the owners must approve this proposal, and the approvals in the store fall
     /// short of a supermajority of seats. Those approvals were verified when they were stored.
-    pub fn lacks_owners(&self) -> bool {
-        let Some(ownership) = deciding_owners(self.old, &self.signed.record) else {
+    pub fn lacks_owner_approvals(&self) -> bool {
+        let Some(ownership) = deciding_owners(self.old_set, &self.signed.record) else {
             return false;
         };
 
@@ -84,7 +84,7 @@ impl<'a> TrackedProposal<'a> {
     ///
     /// `successor` is the record that ended the epoch in which the proposal was made, if that epoch
     /// has ended. `next_change` is the change of the next proposal, if there is one.
-    pub(super) fn judged(
+    pub(super) fn with_outcome(
         self,
         successor: Option<&'a EpochRecord>,
         next_change: Option<&ProposedChange>,
@@ -96,10 +96,7 @@ impl<'a> TrackedProposal<'a> {
             None if may_still_be_carried => ProposalOutcome::Open,
             None => ProposalOutcome::Expired,
         };
-        Self {
-            fate: outcome,
-            ..self
-        }
+        Self { outcome, ..self }
     }
 
     /// Returns the outcome of a proposal whose epoch was ended by `successor`.
@@ -120,7 +117,7 @@ impl<'a> TrackedProposal<'a> {
         }
 
         match next_change {
-            Some(change) if change == self.motion => ProposalOutcome::Reissued,
+            Some(change) if change == self.change => ProposalOutcome::Reissued,
             Some(_) => ProposalOutcome::Withdrawn,
             None if self.may_be_reissued_after(successor) => ProposalOutcome::Displaced(successor),
             None => ProposalOutcome::Expired,
@@ -129,7 +126,7 @@ impl<'a> TrackedProposal<'a> {
 
     /// Returns whether the change may be proposed again after `successor` has displaced it.
     fn may_be_reissued_after(&self, successor: &EpochRecord) -> bool {
-        if !matches!(self.motion, ProposedChange::Owners { .. }) {
+        if !matches!(self.change, ProposedChange::Owners { .. }) {
             return true;
         }
 
@@ -141,17 +138,21 @@ impl<'a> TrackedProposal<'a> {
         // A change of the owners lists all shares, so it would undo any change that the successor
         // has made to them.
         successor.ownership.as_deref().map(ProposedChange::from)
-            == self.old.ownership().map(ProposedChange::from)
+            == self.old_set.ownership().map(ProposedChange::from)
     }
 
     /// Returns whether `successor` is a withdrawal in the form of releases without charters: a
     /// planned record that changes neither members nor owners.
     fn is_withdrawn_by(&self, successor: &EpochRecord) -> bool {
         self.signed.record.ownership.is_some()
-            && self.old.charter().is_none()
+            && self.old_set.charter().is_none()
             && successor.kind == RecordKind::Planned
-            && successor.members == self.old.members()
+            && successor.members == self.old_set.members()
             && successor.ownership.as_deref()
-                == self.old.ownership().map(Ownership::for_next_epoch).as_ref()
+                == self
+                    .old_set
+                    .ownership()
+                    .map(Ownership::for_next_epoch)
+                    .as_ref()
     }
 }

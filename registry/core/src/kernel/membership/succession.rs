@@ -24,28 +24,28 @@ const ASK_INTERVAL: Now = Now::from_secs(1);
 
 /// Collects the validators' answers about the record that succeeded the store's epoch.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Succession {
+pub(super) struct SuccessorPoll {
     /// When the validators were last asked.
-    asked: Option<Now>,
+    last_asked_at: Option<Now>,
     /// The record that each validator last reported, with its hash.
     answers: BTreeMap<PublicKey, (Hash, SignedRecord)>,
 }
 
-impl Succession {
+impl SuccessorPoll {
     /// Returns whether the validators may be asked again, and if so records the request.
-    pub(super) fn ask(&mut self, now: Now) -> bool {
+    pub(super) fn try_ask(&mut self, now: Now) -> bool {
         let is_due = self
-            .asked
+            .last_asked_at
             .is_none_or(|at| now.saturating_sub(at) >= ASK_INTERVAL);
         if is_due {
-            self.asked = Some(now);
+            self.last_asked_at = Some(now);
         }
         is_due
     }
 
     /// Counts a validator's answer. Returns the record once more validators report it than can be
     /// Byzantine, and then forgets all answers.
-    pub(super) fn count(
+    pub(super) fn count_answer(
         &mut self,
         chain: &TrackedChain,
         key: PublicKey,

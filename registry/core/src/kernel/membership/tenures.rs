@@ -9,14 +9,14 @@ use axolotl_common::{
 
 /// Past and present owners, and their validators.
 #[derive(Clone, Debug, Default)]
-pub struct Tenures {
+pub struct OwnershipHistory {
     /// The name that each owner key last had.
-    pub owners: BTreeMap<PublicKey, OwnerName>,
+    pub name_by_owner_key: BTreeMap<PublicKey, OwnerName>,
     /// The owner of the last seat of each node.
-    pub seats: BTreeMap<PublicKey, OwnerName>,
+    pub last_owner_by_node: BTreeMap<PublicKey, OwnerName>,
 }
 
-impl Tenures {
+impl OwnershipHistory {
     /// Collects owners and seats from records, which must come newest first so that the latest
     /// entry for each key wins. Stops at the first record without owners.
     pub(super) fn of<'a>(records: impl Iterator<Item = &'a EpochRecord>) -> Self {
@@ -28,7 +28,7 @@ impl Tenures {
 
             for owner in &ownership.owners {
                 tenures
-                    .owners
+                    .name_by_owner_key
                     .entry(owner.key)
                     .or_insert_with(|| owner.name.clone());
             }
@@ -36,7 +36,7 @@ impl Tenures {
             let seats = record.members.iter().zip(&ownership.seats);
             for (member, seat) in seats.filter(|(_, seat)| seat.tenure != Tenure::Vacant) {
                 tenures
-                    .seats
+                    .last_owner_by_node
                     .entry(member.public_key)
                     .or_insert_with(|| seat.owner.clone());
             }

@@ -36,44 +36,44 @@ const MAX_UNANIMOUS_SET_SIZE: usize = 3;
 
 /// A member's recent report of the votes that it has received from the others.
 #[derive(Clone, Debug)]
-pub struct Reporter<'a> {
+pub struct VoteReporter<'a> {
     /// Label of the member.
     pub label: &'a NodeId,
     /// Key of the member.
     pub key: PublicKey,
     /// Whether the member is the leader.
-    pub leads: bool,
+    pub is_leader: bool,
     /// Head of the member.
     pub head: Height,
     /// Time of the report.
-    pub at: Now,
+    pub reported_at: Now,
     /// For each validator, the last vote that the member received.
     pub votes: &'a [VoteReport],
 }
 
 /// The evidence that a member's votes do not arrive.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Silence {
+pub struct VoteSilence {
     /// When the registry first found the member silent.
-    pub since: Now,
+    pub detected_at: Now,
     /// Height of the last vote that any of the reporters received.
-    pub height: Height,
+    pub last_vote_height: Height,
     /// When that vote arrived.
-    pub last_vote: Now,
+    pub last_vote_at: Now,
     /// Members that report the silence.
     pub reporters: Vec<NodeId>,
     /// Number of heights decided since the member's last vote, according to the reporter that
     /// counts the fewest.
-    pub behind: u64,
+    pub missed_heights: u64,
     /// Whether the newest reports confirm the silence. Otherwise it is carried over from earlier
     /// reports, because too few members report that the votes arrive again.
     pub is_confirmed: bool,
 }
 
-impl Silence {
+impl VoteSilence {
     /// Returns the symptom that the status shows for this member.
     pub fn symptom(&self, now: Now) -> Symptom {
-        let age = now.saturating_sub(self.last_vote);
+        let age = now.saturating_sub(self.last_vote_at);
         let reporters: Vec<&str> = self.reporters.iter().map(NodeId::as_str).collect();
         Symptom {
             code: SymptomCode::NotVoting,
@@ -82,9 +82,9 @@ impl Silence {
                  node's log",
                 reporters.join(", "),
                 age.as_secs(),
-                self.height
+                self.last_vote_height
             ),
-            height: self.height,
+            height: self.last_vote_height,
             age_ms: age.as_millis() as u64,
             reporters: self.reporters.clone(),
         }
@@ -95,16 +95,16 @@ impl Silence {
 #[derive(Clone, Debug, Default)]
 struct SilenceTally<'a> {
     /// The members that miss its votes, except for the leader, each with its report.
-    silent: Vec<(&'a Reporter<'a>, &'a VoteReport)>,
+    silence_reports: Vec<(&'a VoteReporter<'a>, &'a VoteReport)>,
     /// Number of members that receive its votes, except for the leader.
-    heard: usize,
+    receiver_count: usize,
     /// Whether the leader receives its votes.
-    heard_by_leader: bool,
+    is_received_by_leader: bool,
 }
 
 /// Returns whether a reporter misses the votes of every other member, which points to a fault in
 /// the reporter's own network.
-fn misses_all_votes(reporter: &Reporter<'_>, set: &ValidatorSet) -> bool {
+fn misses_all_votes(reporter: &VoteReporter<'_>, set: &ValidatorSet) -> bool {
     let missed_members: BTreeSet<&PublicKey> = reports_about_others(reporter, set)
         .filter(|report| report.is_silent(reporter.head))
         .map(|report| &report.validator)
@@ -114,7 +114,7 @@ fn misses_all_votes(reporter: &Reporter<'_>, set: &ValidatorSet) -> bool {
 
 /// Returns a member's reports about the other members of `set`.
 fn reports_about_others<'a>(
-    reporter: &Reporter<'a>,
+    reporter: &VoteReporter<'a>,
     set: &'a ValidatorSet,
 ) -> impl Iterator<Item = &'a VoteReport> + use<'a> {
     let own_key = reporter.key;
@@ -124,13 +124,13 @@ fn reports_about_others<'a>(
 
 /// Returns the members whose votes do not arrive, by the rules of this [module](self).
 /// `earlier_silences` is the result of the previous call.
-pub fn judge(
+pub fn find_silent_members(
     set: &ValidatorSet,
-    reporters: &[Reporter<'_>],
-    earlier_silences: &BTreeMap<PublicKey, Silence>,
+    reporters: &[VoteReporter<'_>],
+    earlier_silences: &BTreeMap<PublicKey, VoteSilence>,
     now: Now,
-) -> BTreeMap<PublicKey, Silence> {
-    let credible_reporters: Vec<&Reporter<'_>> = reporters
+) -> BTreeMap<PublicKey, VoteSilence> {
+    let credible_reporters: Vec<&VoteReporter<'_>> = reporters
         .iter()
         .filter(|reporter| set.contains(&reporter.key) && !misses_all_votes(reporter, set))
         .collect();
@@ -145,14 +145,14 @@ pub fn judge(
             }
 
             let tally = tallies.entry(report.validator).or_default();
-            let is_leader = reporter.leads && !mutant!(OneReportCounts);
+            let is_leader = reporter.is_leader && !mutant!(OneReportCounts);
             let misses_votes = report.is_silent(reporter.head);
             if is_leader {
-                tally.heard_by_leader |= !misses_votes;
+                tally.is_received_by_leader |= !misses_votes;
             } else if misses_votes {
-                tally.silent.push((reporter, report));
+                tally.silence_reports.push((reporter, report));
             } else {
-                tally.heard += 1;
+                tally.receiver_count += 1;
             }
         }
     }
@@ -169,18 +169,19 @@ pub fn judge(
         let key = member.public_key;
         let tally = tallies.remove(&key).unwrap_or_default();
         let is_silent = if n <= MAX_UNANIMOUS_SET_SIZE {
-            !tally.silent.is_empty() && tally.heard == 0
+            !tally.silence_reports.is_empty() && tally.receiver_count == 0
         } else {
-            let is_contradicted = tally.heard >= min_reports && !mutant!(OneReportCounts);
-            tally.silent.len() >= min_reports && !is_contradicted
+            let is_contradicted = tally.receiver_count >= min_reports && !mutant!(OneReportCounts);
+            tally.silence_reports.len() >= min_reports && !is_contradicted
         };
-        let is_proven_voting = tally.heard + usize::from(tally.heard_by_leader) >= min_reports;
+        let is_proven_voting =
+            tally.receiver_count + usize::from(tally.is_received_by_leader) >= min_reports;
 
         let earlier_silence = earlier_silences.get(&key);
         if is_silent {
             silences.insert(key, confirmed_silence(&tally, earlier_silence, now));
         } else if !is_proven_voting && let Some(earlier_silence) = earlier_silence {
-            let unconfirmed = Silence {
+            let unconfirmed = VoteSilence {
                 is_confirmed: false,
                 ..earlier_silence.clone()
             };
@@ -198,28 +199,32 @@ pub fn judge(
 
 /// Summarises the reports that miss a member's votes. Where they differ, uses the values that are
 /// most favourable to the member.
-fn confirmed_silence(tally: &SilenceTally<'_>, earlier: Option<&Silence>, now: Now) -> Silence {
-    let reports = || tally.silent.iter();
+fn confirmed_silence(
+    tally: &SilenceTally<'_>,
+    earlier: Option<&VoteSilence>,
+    now: Now,
+) -> VoteSilence {
+    let reports = || tally.silence_reports.iter();
 
     let last_vote_height = reports().map(|(_, report)| report.height).max();
     let last_vote_at = reports()
         .map(|(reporter, report)| {
             let age = std::time::Duration::from_millis(report.age_ms);
-            reporter.at.saturating_sub(age)
+            reporter.reported_at.saturating_sub(age)
         })
         .max();
     let missed_heights = reports()
         .map(|(reporter, report)| reporter.head.0.saturating_sub(report.height.0))
         .min();
 
-    Silence {
-        since: earlier.map_or(now, |earlier| earlier.since),
-        height: last_vote_height.unwrap_or_default(),
-        last_vote: last_vote_at.unwrap_or(now),
+    VoteSilence {
+        detected_at: earlier.map_or(now, |earlier| earlier.detected_at),
+        last_vote_height: last_vote_height.unwrap_or_default(),
+        last_vote_at: last_vote_at.unwrap_or(now),
         reporters: reports()
             .map(|(reporter, _)| reporter.label.clone())
             .collect(),
-        behind: missed_heights.unwrap_or_default(),
+        missed_heights: missed_heights.unwrap_or_default(),
         is_confirmed: true,
     }
 }

@@ -18,7 +18,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use axolotl_common::registry_api::{CatchUp, Heartbeat, Resources};
 
-use crate::{Now, types::disks::Growth};
+use crate::{Now, types::disks::DiskGrowth};
 
 /// One day.
 pub(crate) const DAY: Duration = Duration::from_secs(86_400);
@@ -40,16 +40,16 @@ const SHARED_DISK_DIVISOR: u32 = 7;
 /// The bytes that were added to the disk and to the node's data during a period. They are negative
 /// if space was freed.
 #[derive(Clone, Copy, Debug, Default)]
-struct Sample {
-    time: Duration,
-    disk: f64,
-    data: f64,
+struct GrowthSample {
+    duration: Duration,
+    added_disk_bytes: f64,
+    added_data_bytes: f64,
 }
 
 /// The disk figures of one heartbeat.
 #[derive(Clone, Copy, Debug)]
-struct Reading {
-    at: Now,
+struct DiskReading {
+    received_at: Now,
     incarnation: u64,
     resources: Resources,
 }
@@ -60,30 +60,30 @@ pub(crate) struct DiskContext {
     /// The length of the sliding window.
     pub window: Duration,
     /// `NODE_DISK` in bytes, if it applies to the node.
-    pub limit: Option<u64>,
+    pub data_limit_bytes: Option<u64>,
     /// Whether this node, or another one on its disk, is fetching data in bulk.
     pub is_fetching: bool,
     /// The growth of the other nodes' data on this disk, in bytes per day. Set only for a shared
     /// disk, to which other programs may write too.
-    pub neighbour_growth: Option<u64>,
+    pub neighbour_bytes_per_day: Option<u64>,
 }
 
 /// The growth of one node's disk, and the forecast that follows from it.
 #[derive(Clone, Debug, Default)]
 pub struct DiskTrend {
-    last: Option<Reading>,
+    last_reading: Option<DiskReading>,
     /// The sample to which changes are still being added.
-    open: Sample,
+    open_sample: GrowthSample,
     /// The completed samples of the window, oldest first.
-    samples: VecDeque<Sample>,
-    growth: Option<Growth>,
+    samples: VecDeque<GrowthSample>,
+    growth: Option<DiskGrowth>,
     full_in: Option<Duration>,
-    is_filling: bool,
+    will_be_full_soon: bool,
 }
 
 impl DiskTrend {
     /// Starts with the rate that an earlier registry process stored.
-    pub(crate) fn restored(growth: Option<Growth>) -> Self {
+    pub(crate) fn restored(growth: Option<DiskGrowth>) -> Self {
         Self {
             growth,
             ..Self::default()
@@ -98,24 +98,26 @@ impl DiskTrend {
         resources: Resources,
         context: DiskContext,
     ) {
-        let reading = Reading {
-            at: received_at,
+        let reading = DiskReading {
+            received_at,
             incarnation,
             resources,
         };
 
         // Skip the change across a bulk fetch, a restart or a resize: it is not lasting growth.
-        if let Some(previous) = self.last.replace(reading)
+        if let Some(previous) = self.last_reading.replace(reading)
             && !context.is_fetching
             && previous.incarnation == incarnation
             && is_same_disk(&previous.resources, &resources)
         {
-            self.open.time += received_at.saturating_sub(previous.at);
-            self.open.disk += used(&resources) as f64 - used(&previous.resources) as f64;
-            self.open.data += resources.data_bytes as f64 - previous.resources.data_bytes as f64;
+            self.open_sample.duration += received_at.saturating_sub(previous.received_at);
+            self.open_sample.added_disk_bytes +=
+                used_bytes(&resources) as f64 - used_bytes(&previous.resources) as f64;
+            self.open_sample.added_data_bytes +=
+                resources.data_bytes as f64 - previous.resources.data_bytes as f64;
         }
 
-        if self.open.time >= context.window / MAX_SAMPLES {
+        if self.open_sample.duration >= context.window / MAX_SAMPLES {
             self.close_sample();
         }
         self.update_forecast(&resources, context);
@@ -126,12 +128,13 @@ impl DiskTrend {
         if self.samples.len() >= MAX_SAMPLES as usize {
             self.samples.pop_front();
         }
-        self.samples.push_back(std::mem::take(&mut self.open));
+        self.samples
+            .push_back(std::mem::take(&mut self.open_sample));
 
         if self.samples.len() >= MIN_SAMPLES {
-            self.growth = Some(Growth {
-                disk: growth_per_day(&self.samples, |sample| sample.disk),
-                data: growth_per_day(&self.samples, |sample| sample.data),
+            self.growth = Some(DiskGrowth {
+                disk_bytes_per_day: growth_per_day(&self.samples, |sample| sample.added_disk_bytes),
+                data_bytes_per_day: growth_per_day(&self.samples, |sample| sample.added_data_bytes),
             });
         }
     }
@@ -140,18 +143,27 @@ impl DiskTrend {
     fn update_forecast(&mut self, resources: &Resources, context: DiskContext) {
         self.full_in = self
             .growth
-            .and_then(|growth| time_until_full(resources, context.limit, growth));
+            .and_then(|growth| time_until_full(resources, context.data_limit_bytes, growth));
 
         // A second forecast leaves out what other programs write to a shared disk.
         let filled_by_nodes_in = self.growth.and_then(|growth| {
-            let disk = match context.neighbour_growth {
-                Some(neighbours) => neighbours.saturating_add(growth.data).min(growth.disk),
-                None => growth.disk,
+            let disk = match context.neighbour_bytes_per_day {
+                Some(neighbours) => neighbours
+                    .saturating_add(growth.data_bytes_per_day)
+                    .min(growth.disk_bytes_per_day),
+                None => growth.disk_bytes_per_day,
             };
-            time_until_full(resources, context.limit, Growth { disk, ..growth })
+            time_until_full(
+                resources,
+                context.data_limit_bytes,
+                DiskGrowth {
+                    disk_bytes_per_day: disk,
+                    ..growth
+                },
+            )
         });
 
-        let threshold = if self.is_filling {
+        let threshold = if self.will_be_full_soon {
             CLEAR_ABOVE
         } else {
             WARN_BELOW
@@ -160,11 +172,11 @@ impl DiskTrend {
         let is_almost_full = self
             .full_in
             .is_some_and(|time| time < threshold / SHARED_DISK_DIVISOR);
-        self.is_filling = nodes_fill_disk_soon || is_almost_full;
+        self.will_be_full_soon = nodes_fill_disk_soon || is_almost_full;
     }
 
     /// Returns the rates of growth; `None` while there are too few samples.
-    pub(crate) fn growth(&self) -> Option<Growth> {
+    pub(crate) fn growth(&self) -> Option<DiskGrowth> {
         self.growth
     }
 
@@ -175,14 +187,14 @@ impl DiskTrend {
     }
 
     /// Returns whether the space will be used up soon enough for a warning.
-    pub(crate) fn is_filling(&self) -> bool {
-        self.is_filling
+    pub(crate) fn will_be_full_soon(&self) -> bool {
+        self.will_be_full_soon
     }
 }
 
 /// Returns the growth in bytes per day: the least-squares slope of the accumulated changes, without
 /// outliers. Returns 0 if usage is constant or shrinks.
-fn growth_per_day(samples: &VecDeque<Sample>, added_bytes: fn(&Sample) -> f64) -> u64 {
+fn growth_per_day(samples: &VecDeque<GrowthSample>, added_bytes: fn(&GrowthSample) -> f64) -> u64 {
     // The range comes from the second-lowest and second-highest change. At most one sample in each
     // direction is therefore an outlier, and large steps that recur count as growth.
     let mut changes: Vec<f64> = samples.iter().map(added_bytes).collect();
@@ -199,7 +211,7 @@ fn growth_per_day(samples: &VecDeque<Sample>, added_bytes: fn(&Sample) -> f64) -
         let change = added_bytes(sample);
         if usual_range.contains(&change) {
             let (days, bytes) = points[points.len() - 1];
-            points.push((days + sample.time.div_duration_f64(DAY), bytes + change));
+            points.push((days + sample.duration.div_duration_f64(DAY), bytes + change));
         }
     }
 
@@ -216,17 +228,21 @@ fn growth_per_day(samples: &VecDeque<Sample>, added_bytes: fn(&Sample) -> f64) -
 }
 
 /// Returns the time until the disk is full or the data reaches its limit, whichever comes first.
-fn time_until_full(resources: &Resources, limit: Option<u64>, growth: Growth) -> Option<Duration> {
+fn time_until_full(
+    resources: &Resources,
+    limit: Option<u64>,
+    growth: DiskGrowth,
+) -> Option<Duration> {
     let seconds_to_fill = |free_bytes: u64, bytes_per_day: u64| {
         let seconds = (u128::from(free_bytes) * u128::from(DAY.as_secs()))
             .checked_div(bytes_per_day.into())?;
         u64::try_from(seconds).ok()
     };
 
-    let until_disk_full = seconds_to_fill(resources.disk_free_bytes, growth.disk);
+    let until_disk_full = seconds_to_fill(resources.disk_free_bytes, growth.disk_bytes_per_day);
     let until_limit_reached = limit.and_then(|limit| {
         let bytes_below_limit = limit.saturating_sub(resources.data_bytes);
-        seconds_to_fill(bytes_below_limit, growth.data)
+        seconds_to_fill(bytes_below_limit, growth.data_bytes_per_day)
     });
 
     let earliest = until_disk_full.into_iter().chain(until_limit_reached).min();
@@ -234,7 +250,7 @@ fn time_until_full(resources: &Resources, limit: Option<u64>, growth: Growth) ->
 }
 
 /// Returns the bytes of the disk that are not available.
-pub(crate) fn used(resources: &Resources) -> u64 {
+pub(crate) fn used_bytes(resources: &Resources) -> u64 {
     resources
         .disk_total_bytes
         .saturating_sub(resources.disk_free_bytes)
@@ -257,9 +273,9 @@ pub(crate) fn is_fetching(previous: Option<&Heartbeat>, heartbeat: &Heartbeat) -
     heartbeat.syncing || is_in_state_sync || has_backfilled
 }
 
-/// Returns the free and the total bytes for a node's data: those of its disk, capped by the `limit`
+/// Returns the free and the total bytes for a node's data: those of its disk, capped by the `data_limit_bytes`
 /// from the settings.
-pub(crate) fn space(resources: &Resources, limit: Option<u64>) -> (u64, u64) {
+pub(crate) fn free_and_total_bytes(resources: &Resources, limit: Option<u64>) -> (u64, u64) {
     let free = resources.disk_free_bytes;
     let total = resources.disk_total_bytes;
     match limit {

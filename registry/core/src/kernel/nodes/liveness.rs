@@ -4,7 +4,7 @@
 //! | called recently | runtime says | peers reach it | state |
 //! |---|---|---|---|
 //! | its last heartbeat says that it is hung | - | - | `failed` |
-//! | yes | anything but stopped | - | `healthy`, `syncing`, or `starting` before the first heartbeat |
+//! | yes | anything but stopped | - | `healthy`, `is_syncing`, or `starting` before the first heartbeat |
 //! | no | stopped on purpose | - | `stopped` |
 //! | no | down | - | `failed` |
 //! | no | started a moment ago | - | `starting` |
@@ -19,42 +19,42 @@ use std::{collections::BTreeMap, time::Duration};
 
 use axolotl_common::{NodeId, registry_api::NodeState};
 
-use crate::{Now, types::reason::Reason};
+use crate::{Now, types::reason::NodeStateReason};
 
 /// The liveness of every node, by label.
-pub type Verdicts = BTreeMap<NodeId, LivenessVerdict>;
+pub type LivenessVerdicts = BTreeMap<NodeId, LivenessVerdict>;
 
 /// What the runtime knows about a node's process.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RuntimeFact {
+pub enum ProcessStatus {
     /// The runtime does not run this node, or knows nothing about it.
     Unmanaged,
     /// The process has been running since this time; [`Now::ZERO`] if it was already running when
     /// the registry started.
     Running(Now),
     /// The process exited although nobody stopped it, or has not been started yet.
-    Down(Reason),
+    Down(NodeStateReason),
     /// The process was stopped on purpose.
-    Stopped(Reason),
+    Stopped(NodeStateReason),
 }
 
 /// Everything that is known about whether a node is alive.
 #[derive(Clone, Debug)]
 pub struct LivenessEvidence {
     /// The label of the key that superseded this node. A superseded node always counts as stopped.
-    pub superseded: Option<NodeId>,
+    pub superseded_by: Option<NodeId>,
     /// What the runtime reports.
-    pub runtime: RuntimeFact,
+    pub process_status: ProcessStatus,
     /// When the node's current process last registered or sent a heartbeat.
-    pub heard: Option<Now>,
+    pub last_seen_at: Option<Now>,
     /// Whether the node's current process has sent a heartbeat.
-    pub beat: bool,
+    pub has_sent_heartbeat: bool,
     /// Whether the last heartbeat said that the node is syncing.
-    pub syncing: bool,
+    pub is_syncing: bool,
     /// Whether the last heartbeat said that the node is hung.
-    pub hung: bool,
+    pub is_hung: bool,
     /// When a healthy peer last reported that it can reach this node.
-    pub reached: Option<Now>,
+    pub last_reached_by_peer_at: Option<Now>,
 }
 
 /// The liveness of one node.
@@ -63,7 +63,7 @@ pub struct LivenessVerdict {
     /// State of the node.
     pub state: NodeState,
     /// The reason for the state; `None` if the node is healthy or syncing.
-    pub reason: Option<Reason>,
+    pub reason: Option<NodeStateReason>,
     /// When the state may change without a new report.
     pub deadline: Option<Now>,
 }
@@ -77,33 +77,35 @@ pub fn judge(
     unhealthy_after: Duration,
     peer_report_ttl: Duration,
 ) -> LivenessVerdict {
-    let verdict = |state, reason: Option<Reason>, deadline| LivenessVerdict {
+    let verdict = |state, reason: Option<NodeStateReason>, deadline| LivenessVerdict {
         state,
         reason,
         deadline,
     };
 
-    if let Some(successor) = &evidence.superseded {
-        let reason = Reason::KeyReplaced {
+    if let Some(successor) = &evidence.superseded_by {
+        let reason = NodeStateReason::KeyReplaced {
             by: successor.clone(),
         };
         return verdict(NodeState::Stopped, Some(reason), None);
     }
 
-    let call_expires_at = evidence.heard.map(|at| at + unhealthy_after);
-    let peer_report_expires_at = evidence.reached.map(|at| at + peer_report_ttl);
+    let call_expires_at = evidence.last_seen_at.map(|at| at + unhealthy_after);
+    let peer_report_expires_at = evidence
+        .last_reached_by_peer_at
+        .map(|at| at + peer_report_ttl);
 
     // A hung node has failed, even while it sends heartbeats or its peers can reach it.
     let alive_until = call_expires_at.max(peer_report_expires_at);
-    if evidence.hung && alive_until.is_some_and(|until| now < until) {
-        return verdict(NodeState::Failed, Some(Reason::Hung), alive_until);
+    if evidence.is_hung && alive_until.is_some_and(|until| now < until) {
+        return verdict(NodeState::Failed, Some(NodeStateReason::Hung), alive_until);
     }
 
     // A recent call from the node itself takes precedence over what the runtime reports.
     if call_expires_at.is_some_and(|until| now < until) {
-        let (state, reason) = if !evidence.beat {
-            (NodeState::Starting, Some(Reason::NoHeartbeatYet))
-        } else if evidence.syncing {
+        let (state, reason) = if !evidence.has_sent_heartbeat {
+            (NodeState::Starting, Some(NodeStateReason::NoHeartbeatYet))
+        } else if evidence.is_syncing {
             (NodeState::Syncing, None)
         } else {
             (NodeState::Healthy, None)
@@ -112,42 +114,48 @@ pub fn judge(
     }
 
     // The node is silent. The runtime may know why, or the node may not have had time to call.
-    match &evidence.runtime {
-        RuntimeFact::Stopped(reason) => {
+    match &evidence.process_status {
+        ProcessStatus::Stopped(reason) => {
             return verdict(NodeState::Stopped, Some(reason.clone()), None);
         }
-        RuntimeFact::Down(reason) => return verdict(NodeState::Failed, Some(reason.clone()), None),
-        RuntimeFact::Running(started_at) if evidence.heard.is_none() => {
+        ProcessStatus::Down(reason) => {
+            return verdict(NodeState::Failed, Some(reason.clone()), None);
+        }
+        ProcessStatus::Running(started_at) if evidence.last_seen_at.is_none() => {
             let register_by = *started_at + unhealthy_after;
             if now < register_by {
-                let reason = Some(Reason::NotRegisteredYet);
+                let reason = Some(NodeStateReason::NotRegisteredYet);
                 return verdict(NodeState::Starting, reason, Some(register_by));
             }
         }
         // `now` counts from the start of the registry, so this is the grace period after it.
-        RuntimeFact::Unmanaged if evidence.heard.is_none() && now < unhealthy_after => {
-            let reason = Some(Reason::NotHeardYet);
+        ProcessStatus::Unmanaged if evidence.last_seen_at.is_none() && now < unhealthy_after => {
+            let reason = Some(NodeStateReason::NotSeenSinceStart);
             return verdict(NodeState::Starting, reason, Some(unhealthy_after));
         }
-        RuntimeFact::Running(_) | RuntimeFact::Unmanaged => {}
+        ProcessStatus::Running(_) | ProcessStatus::Unmanaged => {}
     }
 
     // A node that its peers can reach has only lost its connection to the registry.
     let seconds = evidence
-        .heard
+        .last_seen_at
         .map(|last_seen_at| now.saturating_sub(last_seen_at).as_secs());
     if peer_report_expires_at.is_some_and(|until| now < until) {
-        let reason = Some(Reason::ReachedByPeers { seconds });
+        let reason = Some(NodeStateReason::ReachedByPeers { seconds });
         verdict(NodeState::Unreachable, reason, peer_report_expires_at)
     } else {
-        verdict(NodeState::Failed, Some(Reason::Silent { seconds }), None)
+        verdict(
+            NodeState::Failed,
+            Some(NodeStateReason::Silent { seconds }),
+            None,
+        )
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::reason::Stop;
+    use crate::types::reason::DeliberateStop;
 
     const AFTER: Duration = Duration::from_secs(15);
     const WORD: Duration = Duration::from_secs(10);
@@ -158,32 +166,34 @@ mod tests {
 
     fn facts() -> LivenessEvidence {
         LivenessEvidence {
-            superseded: None,
-            runtime: RuntimeFact::Unmanaged,
-            heard: Some(s(100)),
-            beat: true,
-            syncing: false,
-            hung: false,
-            reached: None,
+            superseded_by: None,
+            process_status: ProcessStatus::Unmanaged,
+            last_seen_at: Some(s(100)),
+            has_sent_heartbeat: true,
+            is_syncing: false,
+            is_hung: false,
+            last_reached_by_peer_at: None,
         }
     }
 
     #[test]
     fn each_kind_of_evidence_gives_the_documented_state_and_deadline() {
-        let running = RuntimeFact::Running(s(100));
-        let down = RuntimeFact::Down(Reason::Restarting);
-        let stopped = RuntimeFact::Stopped(Reason::Stopped { how: Stop::ByHand });
+        let running = ProcessStatus::Running(s(100));
+        let down = ProcessStatus::Down(NodeStateReason::Restarting);
+        let stopped = ProcessStatus::Stopped(NodeStateReason::Stopped {
+            how: DeliberateStop::ByHand,
+        });
         let silent = LivenessEvidence {
-            heard: None,
-            beat: false,
+            last_seen_at: None,
+            has_sent_heartbeat: false,
             ..facts()
         };
-        let with = |base: &LivenessEvidence, runtime: &RuntimeFact| LivenessEvidence {
-            runtime: runtime.clone(),
+        let with = |base: &LivenessEvidence, runtime: &ProcessStatus| LivenessEvidence {
+            process_status: runtime.clone(),
             ..base.clone()
         };
         let reached = |at| LivenessEvidence {
-            reached: Some(s(at)),
+            last_reached_by_peer_at: Some(s(at)),
             ..facts()
         };
         let cases = [
@@ -192,7 +202,7 @@ mod tests {
             (facts(), 115, NodeState::Failed, None),
             (
                 LivenessEvidence {
-                    syncing: true,
+                    is_syncing: true,
                     ..facts()
                 },
                 101,
@@ -201,7 +211,7 @@ mod tests {
             ),
             (
                 LivenessEvidence {
-                    beat: false,
+                    has_sent_heartbeat: false,
                     ..facts()
                 },
                 101,
@@ -221,7 +231,7 @@ mod tests {
             (with(&facts(), &stopped), 115, NodeState::Stopped, None),
             (
                 LivenessEvidence {
-                    superseded: Some(NodeId::numbered(5)),
+                    superseded_by: Some(NodeId::numbered(5)),
                     ..facts()
                 },
                 101,
@@ -242,7 +252,10 @@ mod tests {
     #[test]
     fn without_new_reports_a_nodes_state_changes_only_at_its_deadline() {
         for reached in [None, Some(s(112))] {
-            let facts = LivenessEvidence { reached, ..facts() };
+            let facts = LivenessEvidence {
+                last_reached_by_peer_at: reached,
+                ..facts()
+            };
             let mut last = judge(&facts, s(100), AFTER, WORD);
             for ms in 100_000..140_000u64 {
                 let now = Now::from_millis(ms);

@@ -6,9 +6,9 @@ use axolotl_common::{PublicKey, owners::OwnerName};
 use crate::{
     kernel::state::KernelState,
     types::{
-        node::{Leaving, NodeRecord},
+        node::{DepartureKind, NodeRecord},
         refusal::CallRefusal,
-        rights::Standing,
+        rights::SeatApproval,
     },
 };
 
@@ -22,8 +22,13 @@ pub(crate) fn last_owner<'a>(state: &'a KernelState, node: &PublicKey) -> Option
         .endorsements
         .endorsed
         .get(node)
-        .and_then(|endorsement| chain.tenures.owners.get(&endorsement.owner));
-    let former_seat_owner = chain.tenures.seats.get(node);
+        .and_then(|endorsement| {
+            chain
+                .ownership_history
+                .name_by_owner_key
+                .get(&endorsement.owner)
+        });
+    let former_seat_owner = chain.ownership_history.last_owner_by_node.get(node);
 
     seat_owner.or(endorser).or(former_seat_owner)
 }
@@ -47,7 +52,8 @@ pub(crate) fn is_expelled(state: &KernelState, node: &PublicKey) -> bool {
 /// No token admits such a node.
 pub(crate) fn is_barred(state: &KernelState, key: &PublicKey) -> bool {
     let is_revoked_and_removed = state.nodes.by_key(key).is_some_and(|node| {
-        node.record.standing == Standing::Revoked && node.record.leaving == Some(Leaving::Delete)
+        node.record.approval == SeatApproval::Revoked
+            && node.record.leaving == Some(DepartureKind::Delete)
     });
     let is_barred_by_operator = is_revoked_and_removed && !state.membership.has_or_gets_seat(key);
 

@@ -6,8 +6,8 @@ use axolotl_common::NodeId;
 
 use crate::kernel::{
     planner::{
-        is_victim,
-        observed::{Candidate, Observed},
+        is_outgoing,
+        observed::{Candidate, ObservedCluster},
     },
     state::KernelState,
 };
@@ -21,13 +21,18 @@ fn is_archive_node(state: &KernelState, label: &NodeId) -> bool {
 }
 
 /// Returns whether the replacement of the validator `replaced` is to be an archive node.
-pub(crate) fn is_inherited(state: &KernelState, observed: &Observed, replaced: &NodeId) -> bool {
+pub(crate) fn needs_archive_replacement(
+    state: &KernelState,
+    observed: &ObservedCluster,
+    replaced: &NodeId,
+) -> bool {
     if !is_archive_node(state, replaced) {
         return false;
     }
 
     // A halted chain must not wait for a replay.
-    let is_chain_live = observed.recovering.is_none() && observed.voting() >= observed.quorum_now();
+    let is_chain_live =
+        observed.recovery.is_none() && observed.voting_count() >= observed.current_quorum();
     if !is_chain_live {
         return false;
     }
@@ -36,16 +41,16 @@ pub(crate) fn is_inherited(state: &KernelState, observed: &Observed, replaced: &
     observed
         .seats
         .iter()
-        .filter(|seat| seat.condition.votes())
+        .filter(|seat| seat.condition.is_voting())
         .filter_map(|seat| state.nodes.by_key(&seat.member.public_key))
-        .filter_map(|node| node.live.beat.as_ref())
+        .filter_map(|node| node.volatile.last_heartbeat.as_ref())
         .any(|(_, beat)| state.membership.origin().is_history_complete(beat.oldest))
 }
 
 /// Drops all candidates but archive nodes, if the only outgoing seat is that of an archive node and
 /// another archive node exists or can be started. Otherwise a standby would take that seat.
-pub(crate) fn reserve_seat(state: &KernelState, observed: &mut Observed) {
-    let mut outgoing = observed.seats.iter().filter(|seat| is_victim(seat));
+pub(crate) fn reserve_seat_for_archive_node(state: &KernelState, observed: &mut ObservedCluster) {
+    let mut outgoing = observed.seats.iter().filter(|seat| is_outgoing(seat));
     let Some(seat) = outgoing.next() else {
         return;
     };
@@ -53,15 +58,16 @@ pub(crate) fn reserve_seat(state: &KernelState, observed: &mut Observed) {
         return;
     }
 
-    let should_reserve = is_inherited(state, observed, &seat.member.node_id)
-        && !observed.is_refused()
+    let should_reserve = needs_archive_replacement(state, observed, &seat.member.node_id)
+        && !observed.runtime_refuses_new_nodes()
         && observed.owners.is_none();
     if !should_reserve {
         return;
     }
 
     // A replacement may exceed the limit on living nodes by one.
-    let can_add_node = observed.runs_nodes && observed.living <= observed.rules.max_living();
+    let can_add_node =
+        observed.runs_nodes && observed.living_node_count <= observed.rules.max_live_nodes();
     let is_archive_candidate = |candidate: &Candidate| is_archive_node(state, &candidate.label);
     if can_add_node || observed.candidates.iter().any(is_archive_candidate) {
         observed.candidates.retain(is_archive_candidate);

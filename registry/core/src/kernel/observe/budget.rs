@@ -3,24 +3,24 @@
 
 use axolotl_common::Member;
 
-use crate::kernel::{membership::disruption::Budget, state::KernelState};
+use crate::kernel::{membership::disruption::DisruptionBudget, state::KernelState};
 
 /// Smallest validator set that a budget protects. A smaller set cannot spare any validator, so its
 /// budget would block the drain of a machine forever.
 const MIN_PROTECTED_VALIDATORS: usize = 4;
 
 /// Returns the budget that the engine should have.
-pub(crate) fn budget(state: &KernelState) -> Budget {
+pub(crate) fn disruption_budget(state: &KernelState) -> DisruptionBudget {
     let Some(chain) = state.membership.chain() else {
-        return Budget::default();
+        return DisruptionBudget::default();
     };
 
     // Besides the set in force, consider those of the signed records, and that of a record which
     // will be signed once the engine has its budget.
-    let signed_records = chain.pending.iter().chain(chain.waiting());
+    let signed_records = chain.pending.iter().chain(chain.carriable_records());
     let possible_sets: Vec<&[Member]> = signed_records
         .map(|signed| signed.record.members.as_slice())
-        .chain(state.disruption.held())
+        .chain(state.disruption.waiting_members())
         .chain([chain.validators.members()])
         .collect();
 
@@ -35,10 +35,10 @@ pub(crate) fn budget(state: &KernelState) -> Budget {
             .max()
             .unwrap_or_default()
     };
-    let mut budget = Budget {
+    let mut budget = DisruptionBudget {
         epoch: chain.validators.epoch(),
         min_available,
-        ..Budget::default()
+        ..DisruptionBudget::default()
     };
 
     for label in state.fleet.managed().keys() {
@@ -49,12 +49,16 @@ pub(crate) fn budget(state: &KernelState) -> Budget {
         let is_in_every_set = possible_sets
             .iter()
             .all(|members| members.iter().any(|member| member.public_key == key));
-        let is_voting = node.live.beat.as_ref().is_some_and(|(_, beat)| beat.voting);
+        let is_voting = node
+            .volatile
+            .last_heartbeat
+            .as_ref()
+            .is_some_and(|(_, beat)| beat.voting);
 
         // A validator that keeps its seat but does not vote now is put in neither list, so that the
         // engine keeps treating it as before.
         if !is_in_every_set {
-            budget.others.insert(label.clone());
+            budget.non_validators.insert(label.clone());
         } else if is_voting {
             budget.validators.insert(label.clone());
         }

@@ -6,20 +6,24 @@ use axolotl_common::{Member, NodeId, registry_api::NodeState};
 use crate::{
     Now,
     kernel::{
-        fleet::lifecycle::Managed,
-        nodes::{Node, liveness::Verdicts},
-        planner::observed::{CAUGHT_UP_FOR, Candidate, CandidateStage},
+        fleet::lifecycle::ManagedNode,
+        nodes::{Node, liveness::LivenessVerdicts},
+        planner::observed::{Candidate, CandidateStage, MIN_CAUGHT_UP_TIME},
         state::KernelState,
     },
     types::{
         instance::InstanceOrigin,
         node::NodeRecord,
-        reason::{Reason, Stop},
+        reason::{DeliberateStop, NodeStateReason},
     },
 };
 
 /// Returns the candidates, unsorted. There are none before the genesis.
-pub(crate) fn candidates(state: &KernelState, verdicts: &Verdicts, now: Now) -> Vec<Candidate> {
+pub(crate) fn candidates(
+    state: &KernelState,
+    verdicts: &LivenessVerdicts,
+    now: Now,
+) -> Vec<Candidate> {
     let Some(chain) = state.membership.chain() else {
         return Vec::new();
     };
@@ -43,7 +47,7 @@ pub(crate) fn candidates(state: &KernelState, verdicts: &Verdicts, now: Now) -> 
             member: Some(record.as_member()),
             zone: state.failure_domain(record),
             stage: match find_obstacle(state, node, managed, now) {
-                Some(why) => CandidateStage::Coming(why),
+                Some(why) => CandidateStage::NotReady(why),
                 None => stage(node, health),
             },
             instance: managed.map(|managed| (managed.record.label.clone(), managed.record.origin)),
@@ -58,16 +62,16 @@ pub(crate) fn candidates(state: &KernelState, verdicts: &Verdicts, now: Now) -> 
             continue;
         }
 
-        let why = match managed.ended() {
-            Some(end) => Reason::of_end(&end.how, 0),
-            None => Reason::Starting,
+        let why = match managed.last_end() {
+            Some(end) => NodeStateReason::of_end(&end.cause, 0),
+            None => NodeStateReason::Starting,
         };
         candidates.push(Candidate {
             label: label.clone(),
             number: managed.record.number,
             member: None,
             zone: managed.zone().cloned(),
-            stage: CandidateStage::Coming(why),
+            stage: CandidateStage::NotReady(why),
             instance: Some((label.clone(), managed.record.origin)),
             surplus_since: None,
         });
@@ -82,7 +86,9 @@ fn is_eligible(state: &KernelState, node: &Node) -> bool {
     let is_allowed = !record.observer && state.may_validate(record);
     let is_departing =
         record.superseded_by.is_some() || record.leaving.is_some() || was_removed(state, record);
-    let is_faulty = reports_unfit(node) || node.has_lost_data() || state.conduct.is_muted(record);
+    let is_faulty = reports_unfit(node)
+        || node.has_lost_data()
+        || state.conduct.was_swapped_out_and_not_restarted(record);
 
     is_allowed && !is_departing && !is_faulty
 }
@@ -93,7 +99,7 @@ fn is_eligible(state: &KernelState, node: &Node) -> bool {
 /// name to a new node. The nodes would refuse a record that names both.
 fn is_label_taken(
     state: &KernelState,
-    verdicts: &Verdicts,
+    verdicts: &LivenessVerdicts,
     label: &NodeId,
     validators: &[Member],
 ) -> bool {
@@ -108,21 +114,23 @@ fn is_label_taken(
 /// Returns whether a registered node runs, or the registry is going to start it.
 fn is_running_or_expected(
     node: &Node,
-    managed: Option<&Managed>,
+    managed: Option<&ManagedNode>,
     health: Option<NodeState>,
 ) -> bool {
     match health {
         None => false,
         // The registry restarts a node that has crashed, or that it has stopped for an upgrade.
         Some(NodeState::Failed | NodeState::Stopped) => managed.is_some_and(|managed| {
-            managed.is_wanted() && !managed.is_running() && !is_external_and_crash_looping(managed)
+            managed.should_run() && !managed.is_running() && !is_external_and_crash_looping(managed)
         }),
         Some(NodeState::Starting) => {
-            node.live.heard.is_some() || managed.is_some_and(Managed::is_wanted)
+            node.volatile.last_seen_at.is_some() || managed.is_some_and(ManagedNode::should_run)
         }
         // A drained node stays drained, even if it runs because a call of an earlier registry
         // process arrived late and started it.
-        Some(_) => managed.is_none_or(|managed| managed.record.stopped != Some(Stop::Drained)),
+        Some(_) => {
+            managed.is_none_or(|managed| managed.record.stopped != Some(DeliberateStop::Drained))
+        }
     }
 }
 
@@ -130,29 +138,29 @@ fn is_running_or_expected(
 fn find_obstacle(
     state: &KernelState,
     node: &Node,
-    managed: Option<&Managed>,
+    managed: Option<&ManagedNode>,
     now: Now,
-) -> Option<Reason> {
+) -> Option<NodeStateReason> {
     let is_in_crash_loop = managed
-        .and_then(|managed| managed.backoff.loops_until())
+        .and_then(|managed| managed.backoff.crash_loop_until())
         .is_some_and(|until| now < until);
 
     if is_in_crash_loop {
         // As a validator, the node would be replaced again at once.
-        Some(Reason::CrashLoop)
-    } else if !state.speaks_with_validators(&node.record) {
-        Some(Reason::OtherProtocol)
+        Some(NodeStateReason::CrashLoop)
+    } else if !state.is_compatible_with_validators(&node.record) {
+        Some(NodeStateReason::OtherProtocol)
     } else if has_missed_heartbeat(state, node, now) {
         // The node may have failed together with the validator that it would replace.
-        Some(Reason::Unheard)
+        Some(NodeStateReason::HeartbeatOverdue)
     } else {
         None
     }
 }
 
 /// Returns whether an instance is expected to register a new node that may take a seat.
-fn is_unregistered_candidate(state: &KernelState, label: &NodeId, managed: &Managed) -> bool {
-    let will_run = managed.is_wanted() && !is_external_and_crash_looping(managed);
+fn is_unregistered_candidate(state: &KernelState, label: &NodeId, managed: &ManagedNode) -> bool {
+    let will_run = managed.should_run() && !is_external_and_crash_looping(managed);
     if !will_run || managed.record.observer {
         return false;
     }
@@ -164,30 +172,32 @@ fn is_unregistered_candidate(state: &KernelState, label: &NodeId, managed: &Mana
 
 /// Returns whether a node has sent heartbeats, and its next one is overdue.
 fn has_missed_heartbeat(state: &KernelState, node: &Node, now: Now) -> bool {
-    node.live.beat.is_some()
+    node.volatile.last_heartbeat.is_some()
         && node
-            .live
-            .heard
-            .is_some_and(|last_seen| !state.rules.is_news(last_seen, now))
+            .volatile
+            .last_seen_at
+            .is_some_and(|last_seen| !state.rules.is_recent(last_seen, now))
 }
 
 /// Returns whether a node's last heartbeat says that it must not vote.
 fn reports_unfit(node: &Node) -> bool {
-    node.live
-        .beat
+    node.volatile
+        .last_heartbeat
         .as_ref()
         .is_some_and(|(_, beat)| beat.unfit.is_some())
 }
 
 /// Returns whether a node that another tool created is in a crash loop and has no seat. The
 /// registry does not start such a node again.
-pub(crate) fn is_given_up(state: &KernelState, managed: &Managed) -> bool {
-    is_external_and_crash_looping(managed) && !state.is_member(&managed.record.label)
+pub(crate) fn is_given_up(state: &KernelState, managed: &ManagedNode) -> bool {
+    is_external_and_crash_looping(managed)
+        && !state.instance_has_or_gets_seat(&managed.record.label)
 }
 
 /// Returns whether a node that another tool created, such as Compose, is in a crash loop.
-fn is_external_and_crash_looping(managed: &Managed) -> bool {
-    managed.record.origin == InstanceOrigin::Given && managed.backoff.loops_until().is_some()
+fn is_external_and_crash_looping(managed: &ManagedNode) -> bool {
+    managed.record.origin == InstanceOrigin::External
+        && managed.backoff.crash_loop_until().is_some()
 }
 
 /// Returns whether the removal of a node's instance was ordered or is done.
@@ -200,16 +210,16 @@ fn was_removed(state: &KernelState, record: &NodeRecord) -> bool {
     };
     match state.fleet.managed().get(instance) {
         Some(managed) => managed.record.removing.is_some(),
-        None => state.feature_requests.removed.contains(instance),
+        None => state.feature_requests.removed_with_data.contains(instance),
     }
 }
 
 /// Returns how many nodes count against `MAX_NODES`: those that are or may become validators, and
 /// that run or are being started.
-pub(crate) fn living(state: &KernelState, verdicts: &Verdicts) -> usize {
+pub(crate) fn living_node_count(state: &KernelState, verdicts: &LivenessVerdicts) -> usize {
     // A managed validator that is unfit does not count. Such validators keep their seats until all
     // their successors run, so counting them could leave no room for those successors.
-    let runs_unfit_validator = |managed: &Managed| {
+    let runs_unfit_validator = |managed: &ManagedNode| {
         let node = state.nodes.node_run_by(&managed.record.label);
         node.is_some_and(|node| {
             reports_unfit(node) && state.membership.has_or_gets_seat(&node.record.public_key)
@@ -220,7 +230,7 @@ pub(crate) fn living(state: &KernelState, verdicts: &Verdicts) -> usize {
         .managed()
         .values()
         .filter(|managed| !managed.record.observer && !runs_unfit_validator(managed))
-        .filter(|managed| managed.is_running() || managed.is_wanted())
+        .filter(|managed| managed.is_running() || managed.should_run())
         .count();
 
     let is_unmanaged_and_eligible = |record: &NodeRecord| {
@@ -247,27 +257,27 @@ pub(crate) fn living(state: &KernelState, verdicts: &Verdicts) -> usize {
 
 /// Returns whether a node has caught up far enough to take a seat, or how far it has come.
 pub(crate) fn stage(node: &Node, health: Option<NodeState>) -> CandidateStage {
-    let Some((received_at, beat)) = node.live.beat.as_ref() else {
-        return CandidateStage::Coming(Reason::NoHeartbeatYet);
+    let Some((received_at, beat)) = node.volatile.last_heartbeat.as_ref() else {
+        return CandidateStage::NotReady(NodeStateReason::NoHeartbeatYet);
     };
 
     if health == Some(NodeState::Healthy)
-        && let Some(caught_up_since) = node.live.caught_up_since
+        && let Some(caught_up_since) = node.volatile.caught_up_since
     {
         // Measure up to the last heartbeat, since only that shows that the node has kept up.
-        return if received_at.saturating_sub(caught_up_since) >= CAUGHT_UP_FOR {
+        return if received_at.saturating_sub(caught_up_since) >= MIN_CAUGHT_UP_TIME {
             CandidateStage::Ready
         } else {
-            CandidateStage::Coming(Reason::JustCaughtUp)
+            CandidateStage::NotReady(NodeStateReason::JustCaughtUp)
         };
     }
 
     let why = if health == Some(NodeState::Failed) {
-        Reason::Restarting
+        NodeStateReason::Restarting
     } else if beat.syncing {
-        Reason::Syncing
+        NodeStateReason::Syncing
     } else {
-        Reason::Behind
+        NodeStateReason::Behind
     };
-    CandidateStage::Coming(why)
+    CandidateStage::NotReady(why)
 }

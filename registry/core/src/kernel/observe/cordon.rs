@@ -8,16 +8,16 @@ use crate::{
         feature_requests::CordonRequest,
         nodes::Node,
         planner::observed::{
-            Candidate, CandidateStage, Cordon, Observed, Seat, ValidatorCondition,
+            Candidate, CandidateStage, Cordon, ObservedCluster, Seat, ValidatorCondition,
         },
         state::KernelState,
     },
     mutant,
-    types::reason::Reason,
+    types::reason::NodeStateReason,
 };
 
 /// Returns the nodes whose absence is planned.
-pub(crate) fn excused(state: &KernelState) -> impl Iterator<Item = &Node> {
+pub(crate) fn excused_nodes(state: &KernelState) -> impl Iterator<Item = &Node> {
     state
         .nodes
         .all()
@@ -27,7 +27,7 @@ pub(crate) fn excused(state: &KernelState) -> impl Iterator<Item = &Node> {
 
 /// Returns the excused nodes that have no seat, and could take one.
 pub(crate) fn excused_spares(state: &KernelState) -> impl Iterator<Item = &Node> {
-    excused(state).filter(move |node| {
+    excused_nodes(state).filter(move |node| {
         let record = &node.record;
         !record.observer
             && state.may_validate(record)
@@ -36,7 +36,7 @@ pub(crate) fn excused_spares(state: &KernelState) -> impl Iterator<Item = &Node>
 }
 
 /// Applies the cordon, if one is requested.
-pub(super) fn apply(state: &KernelState, observed: &mut Observed) {
+pub(super) fn apply(state: &KernelState, observed: &mut ObservedCluster) {
     let Some(request) = &state.feature_requests.cordon else {
         return;
     };
@@ -46,17 +46,17 @@ pub(super) fn apply(state: &KernelState, observed: &mut Observed) {
 
     let cordon = Cordon {
         zone: request.zone.clone(),
-        drains: request.drains,
-        instances: excused(state)
+        moves_seats_out: request.moves_seats,
+        excused_instances: excused_nodes(state)
             .filter_map(|node| node.record.instance.clone())
             .collect(),
-        spares: excused_spares(state).count(),
+        excused_spare_count: excused_spares(state).count(),
     };
 
     // An excused instance is expected back, so it must not be removed for being down or silent.
-    for instance in &mut observed.places {
-        if cordon.instances.contains(&instance.label) {
-            instance.useless = None;
+    for instance in &mut observed.instances {
+        if cordon.excused_instances.contains(&instance.label) {
+            instance.removal_reason = None;
         }
     }
     observed.cordon = Some(cordon);
@@ -66,15 +66,19 @@ pub(super) fn apply(state: &KernelState, observed: &mut Observed) {
 fn is_explained_by_maintenance(condition: &ValidatorCondition) -> bool {
     match condition {
         ValidatorCondition::Failed { why, .. } => {
-            !condition.votes() && !matches!(why, Reason::Vacant | Reason::RevokedByOwner)
+            !condition.is_voting()
+                && !matches!(
+                    why,
+                    NodeStateReason::Vacant | NodeStateReason::RevokedByOwner
+                )
         }
-        ValidatorCondition::Waiting { why, .. } => *why == Reason::VotesMissing,
+        ValidatorCondition::Waiting { why, .. } => *why == NodeStateReason::VotesMissing,
         ValidatorCondition::Live | ValidatorCondition::Leaving { .. } => false,
     }
 }
 
 /// Lets the absent validators of the cordoned zone keep their seats, unless the quorum is lost.
-fn excuse_seats(state: &KernelState, request: &CordonRequest, observed: &mut Observed) {
+fn excuse_seats(state: &KernelState, request: &CordonRequest, observed: &mut ObservedCluster) {
     // Without a quorum no seat is excused, because a recovery must fill every seat that has no
     // survivor.
     let remaining_validators = observed
@@ -82,8 +86,8 @@ fn excuse_seats(state: &KernelState, request: &CordonRequest, observed: &mut Obs
         .iter()
         .filter(|seat| !seat.condition.is_lost())
         .count();
-    let may_excuse = remaining_validators >= observed.quorum_now()
-        && observed.recovering.is_none()
+    let may_excuse = remaining_validators >= observed.current_quorum()
+        && observed.recovery.is_none()
         && !mutant!(ReservedSeatReplaced);
 
     for seat in &mut observed.seats {
@@ -98,9 +102,9 @@ fn excuse_seats(state: &KernelState, request: &CordonRequest, observed: &mut Obs
         seat.zone.get_or_insert_with(|| request.zone.clone());
 
         if may_excuse && is_explained_by_maintenance(&seat.condition) {
-            seat.silence = None;
+            seat.lost_votes = None;
             seat.condition = ValidatorCondition::Waiting {
-                why: Reason::Maintenance,
+                why: NodeStateReason::Maintenance,
                 until: None,
             };
         }
@@ -111,11 +115,15 @@ fn excuse_seats(state: &KernelState, request: &CordonRequest, observed: &mut Obs
 ///
 /// The exception is a failure, for which a ready candidate in the zone is the last choice. A
 /// validator that may be switched off soon is still better than one that has failed.
-fn withhold_candidates(state: &KernelState, request: &CordonRequest, observed: &mut Observed) {
+fn withhold_candidates(
+    state: &KernelState,
+    request: &CordonRequest,
+    observed: &mut ObservedCluster,
+) {
     let needs_replacement = |seat: &Seat| {
         seat.condition.is_lost() || matches!(seat.condition, ValidatorCondition::Failed { .. })
     };
-    let is_healing = observed.recovering.is_some() || observed.seats.iter().any(needs_replacement);
+    let is_healing = observed.recovery.is_some() || observed.seats.iter().any(needs_replacement);
     let is_in_zone = |candidate: &Candidate| match &candidate.zone {
         Some(zone) => *zone == request.zone,
         None => state.is_cordoned(&candidate.label),
@@ -129,7 +137,7 @@ fn withhold_candidates(state: &KernelState, request: &CordonRequest, observed: &
             if is_healing {
                 return true;
             }
-            candidate.stage = CandidateStage::Coming(Reason::Maintenance);
+            candidate.stage = CandidateStage::NotReady(NodeStateReason::Maintenance);
         }
 
         // A managed node in the zone that is not excused is a new one, for which the runtime had no

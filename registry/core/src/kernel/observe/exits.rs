@@ -20,7 +20,7 @@ use crate::{
 
 /// Returns whether so many validators were stopped on purpose that the others cannot form a quorum.
 /// A recovery then need not wait for them to return.
-pub(super) fn are_proven(state: &KernelState, now: Now) -> bool {
+pub(super) fn is_quorum_loss_proven(state: &KernelState, now: Now) -> bool {
     let Some(chain) = state.membership.chain() else {
         return false;
     };
@@ -31,7 +31,7 @@ pub(super) fn are_proven(state: &KernelState, now: Now) -> bool {
     // An operator who stops or starts nodes one by one gets the usual grace period.
     let is_in_grace_period = state
         .fleet
-        .hands_off_until()
+        .grace_period_until()
         .is_some_and(|until| now < until);
     if is_in_grace_period {
         return false;
@@ -62,7 +62,7 @@ fn has_exited_deliberately(state: &KernelState, member: &Member) -> bool {
     };
 
     let is_deliberate = managed.record.stopped.is_some() || mutant!(CrashSkipsProbe);
-    is_deliberate && !managed.is_running() && node.live.heard.is_none()
+    is_deliberate && !managed.is_running() && node.volatile.last_seen_at.is_none()
 }
 
 /// Returns whether the validators that are being restarted would complete a quorum.
@@ -78,7 +78,7 @@ pub(super) fn awaits_restarts(state: &KernelState, seats: &[Seat], now: Now) -> 
     }
 
     let is_restarting = |seat: &&Seat| {
-        let is_managed = seat.running.is_some();
+        let is_managed = seat.is_instance_running.is_some();
         let has_time_left = match seat.condition {
             ValidatorCondition::Waiting { until, .. } => until.is_some_and(|until| now < until),
             _ => false,

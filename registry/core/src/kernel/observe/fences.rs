@@ -14,28 +14,28 @@ use crate::{
 };
 
 /// Returns the heads and epochs of the nodes that report in time.
-pub(crate) fn reports(state: &KernelState, now: Now) -> Vec<ChainReport> {
+pub(crate) fn chain_reports(state: &KernelState, now: Now) -> Vec<ChainReport> {
     state
         .nodes
         .all()
         .values()
         .filter_map(|node| {
-            let (received_at, beat) = node.live.beat.as_ref()?;
+            let (received_at, beat) = node.volatile.last_heartbeat.as_ref()?;
             let is_in_time = now.saturating_sub(*received_at) < state.rules.timings.unhealthy_after;
             is_in_time.then_some(ChainReport {
                 key: node.record.public_key,
                 height: beat.height,
                 epoch: beat.epoch,
-                record: beat.record,
+                record_hash: beat.record,
             })
         })
         .collect()
 }
 
 /// Returns a fence if this store is older than the chain, and so must not change the validators.
-pub(crate) fn outdated(state: &KernelState, now: Now) -> Option<Fence> {
+pub(crate) fn outdated_store(state: &KernelState, now: Now) -> Option<Fence> {
     let chain = state.membership.chain()?;
-    let reported = chain.is_outdated(&reports(state, now))?;
+    let reported = chain.reported_unknown_epoch(&chain_reports(state, now))?;
     Some(Fence::OldStore { reported })
 }
 
@@ -43,17 +43,19 @@ pub(crate) fn outdated(state: &KernelState, now: Now) -> Option<Fence> {
 ///
 /// To a registry on a copy of the store, all nodes seem to be gone: they run elsewhere, and call
 /// the registry that they know.
-pub(crate) fn no_contact(state: &KernelState) -> Option<Inhibitor> {
+pub(crate) fn missing_contact(state: &KernelState) -> Option<Inhibitor> {
     let set = &state.membership.chain()?.validators;
     let has_called = |member: &&Member| {
         let node = state.nodes.by_key(&member.public_key);
-        node.is_some_and(|node| node.live.heard.is_some() || node.live.called_before)
+        node.is_some_and(|node| {
+            node.volatile.last_seen_at.is_some() || node.volatile.earlier_process_has_called
+        })
     };
     let have = set.members().iter().filter(has_called).count();
 
     // Normally at least one honest validator must have called. In a recovery any one is enough,
     // because an operator may let the chain continue from a single survivor.
-    let needed = if state.recovering.is_some() {
+    let needed = if state.recovery_in_progress.is_some() {
         1
     } else {
         set.rule().byzantine_faults(set.len()) + 1
@@ -66,16 +68,16 @@ pub(crate) fn no_contact(state: &KernelState) -> Option<Inhibitor> {
 /// The reasons are checked in this order: the archive contradicts the site, the store is older than
 /// the chain, the validators refuse this registry, or another registry may hold the lease.
 pub(crate) fn fence(state: &KernelState, recovery: &Recovery, now: Now) -> Option<Fence> {
-    let refused_by_validators = || recovery.refused(&state.membership.chain()?.validators);
+    let refused_by_validators = || recovery.fence_if_refused(&state.membership.chain()?.validators);
     frontier::fence(state, now)
-        .or_else(|| outdated(state, now))
+        .or_else(|| outdated_store(state, now))
         .or_else(refused_by_validators)
-        .or_else(|| state.lapsed(now))
+        .or_else(|| state.lease_fence(now))
 }
 
 /// Returns a fence if this store has no genesis, but there is evidence that a chain already exists.
 /// The store must then not form a genesis.
-pub(crate) fn other_chain(state: &KernelState) -> Option<Fence> {
+pub(crate) fn existing_chain(state: &KernelState) -> Option<Fence> {
     if state.membership.chain().is_some() {
         return None;
     }
@@ -90,7 +92,7 @@ pub(crate) fn other_chain(state: &KernelState) -> Option<Fence> {
     }
 
     // A node has presented a genesis that this store does not know.
-    let genesis = state.membership.foreign()?;
+    let genesis = state.membership.foreign_genesis()?;
     Some(Fence::ForeignGenesis { genesis, platform })
 }
 
@@ -98,7 +100,7 @@ pub(crate) fn other_chain(state: &KernelState) -> Option<Fence> {
 /// an existing chain.
 pub(crate) fn may_form(state: &KernelState) -> bool {
     let has_runtime_listing = state.fleet.orphans().is_some();
-    state.membership.chain().is_none() && has_runtime_listing && other_chain(state).is_none()
+    state.membership.chain().is_none() && has_runtime_listing && existing_chain(state).is_none()
 }
 
 /// Returns whether the removal of a managed node may start or continue.
@@ -114,8 +116,8 @@ pub(crate) fn may_remove(state: &KernelState, recovery: &Recovery, label: &NodeI
     let is_in_draft = state
         .nodes
         .node_run_by(label)
-        .is_some_and(|node| recovery.is_drafted(&node.record.public_key));
-    let has_or_gets_seat = state.is_member(label) || is_in_draft;
+        .is_some_and(|node| recovery.has_seat_in_draft(&node.record.public_key));
+    let has_or_gets_seat = state.instance_has_or_gets_seat(label) || is_in_draft;
 
     has_removal_started || !has_or_gets_seat || mutant!(SeatedNodeRemoved)
 }
@@ -142,6 +144,6 @@ pub(crate) fn runs_all_validators(state: &KernelState) -> bool {
         .validators
         .members()
         .iter()
-        .chain(chain.called())
+        .chain(chain.upcoming_members())
         .all(runs_locally)
 }

@@ -9,16 +9,16 @@ use strum::{IntoStaticStr, VariantNames};
 use super::fences;
 use crate::{
     kernel::{nodes::Node, state::KernelState},
-    types::{node::NodeRecord, rights::Standing, text::names},
+    types::{node::NodeRecord, rights::SeatApproval, text::join_labels},
 };
 
 /// Returns the nodes that may become validators of the genesis. A node that registered as the
 /// leader comes first, and the others follow by number.
-pub(crate) fn candidates(state: &KernelState) -> Vec<&NodeRecord> {
+pub(crate) fn genesis_candidates(state: &KernelState) -> Vec<&NodeRecord> {
     let is_eligible = |record: &&NodeRecord| {
         // If the genesis template names the owners' validators, no other node qualifies.
-        let fits_template =
-            state.founders.is_empty() || state.founders.contains(&record.public_key);
+        let fits_template = state.genesis_validator_keys.is_empty()
+            || state.genesis_validator_keys.contains(&record.public_key);
         !record.observer
             && record.superseded_by.is_none()
             && state.may_validate(record)
@@ -38,12 +38,12 @@ pub(crate) fn candidates(state: &KernelState) -> Vec<&NodeRecord> {
 
 /// Returns the validators of the genesis once enough nodes have registered. Returns `None` if the
 /// genesis is already formed, or must not be formed.
-pub(crate) fn validators(state: &KernelState) -> Option<Vec<Member>> {
+pub(crate) fn genesis_validators(state: &KernelState) -> Option<Vec<Member>> {
     if !fences::may_form(state) {
         return None;
     }
 
-    let records = candidates(state);
+    let records = genesis_candidates(state);
     let genesis_size = state.genesis_size();
     if records.len() < genesis_size {
         return None;
@@ -58,11 +58,11 @@ pub(crate) fn validators(state: &KernelState) -> Option<Vec<Member>> {
 }
 
 /// Returns how many more nodes must register before the genesis can be formed.
-pub(crate) fn waiting_for(state: &KernelState) -> usize {
+pub(crate) fn missing_node_count(state: &KernelState) -> usize {
     if state.membership.chain().is_some() {
         return 0;
     }
-    let registered = candidates(state).len();
+    let registered = genesis_candidates(state).len();
     state.genesis_size().saturating_sub(registered)
 }
 
@@ -107,7 +107,7 @@ impl fmt::Display for GenesisWait {
                 )?;
 
                 if !started.is_empty() {
-                    write!(f, ": {}", names(started, ", "))?;
+                    write!(f, ": {}", join_labels(started, ", "))?;
                 }
 
                 if unapproved.is_empty() {
@@ -116,8 +116,8 @@ impl fmt::Display for GenesisWait {
                 write!(
                     f,
                     "; {} may join, and may become a validator once approved: axolotl nodes approve {}",
-                    names(unapproved, ", "),
-                    names(unapproved, " ")
+                    join_labels(unapproved, ", "),
+                    join_labels(unapproved, " ")
                 )
             }
             Self::ChainExists { genesis } => write!(
@@ -129,11 +129,11 @@ impl fmt::Display for GenesisWait {
 }
 
 /// Returns what the genesis waits for; `None` once it is formed.
-pub(crate) fn awaited(state: &KernelState) -> Option<GenesisWait> {
+pub(crate) fn genesis_wait(state: &KernelState) -> Option<GenesisWait> {
     if state.membership.chain().is_some() {
         return None;
     }
-    if let Some(genesis) = state.membership.foreign() {
+    if let Some(genesis) = state.membership.foreign_genesis() {
         return Some(GenesisWait::ChainExists { genesis });
     }
 
@@ -145,19 +145,23 @@ pub(crate) fn awaited(state: &KernelState) -> Option<GenesisWait> {
         .cloned()
         .collect();
     Some(GenesisWait::NodesAwaited {
-        registered: candidates(state).len(),
+        registered: genesis_candidates(state).len(),
         wanted: state.genesis_size(),
-        missing: waiting_for(state),
+        missing: missing_node_count(state),
         started: unregistered_instances,
-        unapproved: unapproved(state, |_| true),
+        unapproved: unapproved_nodes(state, |_| true),
     })
 }
 
 /// Returns the nodes that satisfy `is_ready`, and lack only an operator's approval to become
 /// validators.
-pub(crate) fn unapproved(state: &KernelState, is_ready: impl Fn(&Node) -> bool) -> Vec<NodeId> {
+pub(crate) fn unapproved_nodes(
+    state: &KernelState,
+    is_ready: impl Fn(&Node) -> bool,
+) -> Vec<NodeId> {
     // Where seats have owners, an operator's approval cannot give a node a seat.
-    let has_owners = state.membership.ownership().is_some() || !state.founders.is_empty();
+    let has_owners =
+        state.membership.ownership().is_some() || !state.genesis_validator_keys.is_empty();
     if has_owners {
         return Vec::new();
     }
@@ -172,7 +176,7 @@ pub(crate) fn unapproved(state: &KernelState, is_ready: impl Fn(&Node) -> bool) 
             && record.leaving.is_none()
             && !has_equivocated;
         is_otherwise_eligible
-            && record.standing == Standing::Undecided
+            && record.approval == SeatApproval::Undecided
             && !state.may_validate(record)
     };
     state

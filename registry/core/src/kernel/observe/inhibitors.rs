@@ -20,20 +20,20 @@ pub(crate) fn inhibitors(state: &KernelState, fence: Option<Fence>, now: Now) ->
 
     inhibitors.extend(fence_inhibitor(state, fence, now));
 
-    if let Some(fault) = refusals::of_new_nodes(state).cloned() {
+    if let Some(fault) = refusals::new_node_refusal(state).cloned() {
         inhibitors.push(Inhibitor::CannotHeal { fault });
     }
     if let Some(until) = fleet.spawn_not_before() {
         inhibitors.push(Inhibitor::SpawnPause { until });
     }
-    if let Some(until) = fleet.hands_off_until() {
+    if let Some(until) = fleet.grace_period_until() {
         inhibitors.push(Inhibitor::GracePeriod { until });
     }
     if let Some(until) = spare_may_return_until(state) {
         inhibitors.push(Inhibitor::SpareMayReturn { until });
     }
     if fleet.runs_nodes() {
-        inhibitors.extend(fences::no_contact(state));
+        inhibitors.extend(fences::missing_contact(state));
     }
 
     let awaits_first_block = state.membership.chain().is_some_and(|chain| {
@@ -49,7 +49,7 @@ pub(crate) fn inhibitors(state: &KernelState, fence: Option<Fence>, now: Now) ->
 
 /// Returns the inhibitor for `fence`, for an existing chain or for an unconfirmed store.
 fn fence_inhibitor(state: &KernelState, fence: Option<Fence>, now: Now) -> Option<Inhibitor> {
-    let fence = fence.or_else(|| fences::other_chain(state));
+    let fence = fence.or_else(|| fences::existing_chain(state));
 
     // Two cases must still permit restarts, because only running nodes can resolve them. A restored
     // store needs the validators for its takeover, and a site that the archive contradicts needs
@@ -73,6 +73,6 @@ fn spare_may_return_until(state: &KernelState) -> Option<Now> {
 
     // The fleet's grace period counts too. It also follows a partition or a suspended machine,
     // after which a spare has not had time to report.
-    let after_last_stop = state.fleet.last_stop().map(|at| at + SPARE_RETURN_GRACE);
-    after_last_stop.max(state.fleet.hands_off_until())
+    let after_last_stop = state.fleet.last_stop_at().map(|at| at + SPARE_RETURN_GRACE);
+    after_last_stop.max(state.fleet.grace_period_until())
 }

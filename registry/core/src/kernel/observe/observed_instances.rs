@@ -12,14 +12,14 @@ use crate::{
     Now,
     kernel::{
         fleet::{
-            backoff::LOOP_CRASHES,
-            lifecycle::{Managed, Starter},
+            backoff::CRASH_LOOP_THRESHOLD,
+            lifecycle::{ManagedNode, StartResponsibility},
         },
-        nodes::{Node, liveness::Verdicts},
+        nodes::{Node, liveness::LivenessVerdicts},
         planner::observed::ObservedInstance,
         state::KernelState,
     },
-    types::{instance::InstanceOrigin, reason::Removal},
+    types::{instance::InstanceOrigin, reason::RemovalReason},
 };
 
 /// An instance without a seat that cannot run is removed after this time. Its settings may be
@@ -27,16 +27,16 @@ use crate::{
 const BLOCKED_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Returns the instance of a managed node as the planner sees it.
-pub(crate) fn place(
+pub(crate) fn observe_instance(
     state: &KernelState,
-    managed: &Managed,
-    verdicts: &Verdicts,
+    managed: &ManagedNode,
+    verdicts: &LivenessVerdicts,
     now: Now,
 ) -> ObservedInstance {
     let label = &managed.record.label;
     let origin = managed.record.origin;
     let node = state.nodes.node_run_by(label);
-    let is_member = state.is_member(label);
+    let is_member = state.instance_has_or_gets_seat(label);
 
     let may_be_removed = !is_member && origin == InstanceOrigin::Registry;
     let removal = if may_be_removed {
@@ -50,16 +50,16 @@ pub(crate) fn place(
         number: managed.record.number,
         hung_since: node
             .filter(|node| node.is_hung())
-            .and_then(|node| node.live.hung_since),
+            .and_then(|node| node.volatile.hung_since),
         origin,
-        running: managed.is_running(),
-        leads: node.is_some_and(|node| state.conduct.leader() == Some(&node.record.label)),
-        member: is_member,
-        absent: managed.starter() == Starter::Creator,
+        is_running: managed.is_running(),
+        is_leader: node.is_some_and(|node| state.conduct.leader() == Some(&node.record.label)),
+        has_or_gets_seat: is_member,
+        is_absent: managed.start_responsibility() == StartResponsibility::CreatingTool,
         has_data: managed.has_data,
-        useless: removal,
-        loops: managed.backoff.loops_until().is_some(),
-        not_before: managed.backoff.next(),
+        removal_reason: removal,
+        is_crash_looping: managed.backoff.crash_loop_until().is_some(),
+        backoff_until: managed.backoff.next_start_at(),
     }
 }
 
@@ -67,11 +67,11 @@ pub(crate) fn place(
 /// that the instance runs, if it has registered.
 fn find_removal_reason(
     state: &KernelState,
-    managed: &Managed,
+    managed: &ManagedNode,
     node: Option<&Node>,
-    verdicts: &Verdicts,
+    verdicts: &LivenessVerdicts,
     now: Now,
-) -> Option<Removal> {
+) -> Option<RemovalReason> {
     if let Some(node) = node {
         // A hung node that was never a validator is restarted rather than removed. Otherwise a
         // stall of shared storage would remove all spares.
@@ -84,39 +84,43 @@ fn find_removal_reason(
     }
 
     if is_broken_former_validator(state, managed) {
-        return Some(Removal::Unfit);
+        return Some(RemovalReason::Unfit);
     }
 
     let is_removable_as_silent = is_running_silently(state, managed, node, verdicts, now)
         && !has_validator_without_instance(state);
-    is_removable_as_silent.then_some(Removal::Silent)
+    is_removable_as_silent.then_some(RemovalReason::Silent)
 }
 
 /// Returns why a registered node cannot serve as a validator or spare, if there is a reason.
-fn find_disqualification(state: &KernelState, node: &Node) -> Option<Removal> {
+fn find_disqualification(state: &KernelState, node: &Node) -> Option<RemovalReason> {
     let record = &node.record;
     let reports_unfit = node
-        .live
-        .beat
+        .volatile
+        .last_heartbeat
         .as_ref()
         .is_some_and(|(_, beat)| beat.unfit.is_some() || beat.data_lost);
 
     if reports_unfit {
         if has_conflict(state, &record.label) {
-            Some(Removal::Conflict)
+            Some(RemovalReason::Conflict)
         } else {
-            Some(Removal::Unfit)
+            Some(RemovalReason::Unfit)
         }
     } else if state
         .conduct
         .equivocations()
         .contains_key(&record.public_key)
     {
-        Some(Removal::Equivocated)
-    } else if state.conduct.is_muted(record) {
-        Some(Removal::VotesLost)
-    } else if state.feature_requests.stalled.contains(&record.label) {
-        Some(Removal::Stalled)
+        Some(RemovalReason::Equivocated)
+    } else if state.conduct.was_swapped_out_and_not_restarted(record) {
+        Some(RemovalReason::VotesLost)
+    } else if state
+        .feature_requests
+        .stalled_spares
+        .contains(&record.label)
+    {
+        Some(RemovalReason::Stalled)
     } else {
         None
     }
@@ -126,24 +130,25 @@ fn find_disqualification(state: &KernelState, node: &Node) -> Option<Removal> {
 ///
 /// A restore can bring back the record of a validator that was replaced long ago, without its key
 /// or its data.
-fn is_broken_former_validator(state: &KernelState, managed: &Managed) -> bool {
-    let is_broken = !managed.has_data || managed.backoff.crashes() as usize >= LOOP_CRASHES;
-    let is_down = managed.is_wanted() && !managed.is_running();
+fn is_broken_former_validator(state: &KernelState, managed: &ManagedNode) -> bool {
+    let is_broken =
+        !managed.has_data || managed.backoff.consecutive_crashes() as usize >= CRASH_LOOP_THRESHOLD;
+    let is_down = managed.should_run() && !managed.is_running();
 
     is_broken
         && is_down
         && state
             .membership
             .chain()
-            .is_some_and(|chain| chain.has_labelled(&managed.record.label))
+            .is_some_and(|chain| chain.has_validator_with_label(&managed.record.label))
 }
 
 /// Returns whether an instance runs although its node counts as failed, with nothing to excuse it.
 fn is_running_silently(
     state: &KernelState,
-    managed: &Managed,
+    managed: &ManagedNode,
     node: Option<&Node>,
-    verdicts: &Verdicts,
+    verdicts: &LivenessVerdicts,
     now: Now,
 ) -> bool {
     if state.membership.chain().is_none() || !managed.is_running() {
@@ -153,7 +158,7 @@ fn is_running_silently(
 
     // A node that was restarted for an upgrade may convert its data before it reports. Its excuse
     // ends only if the time is up and the stop that was ordered for the upgrade is still on record.
-    if let Some(excused_until) = state.feature_requests.excused_until(label)
+    if let Some(excused_until) = state.feature_requests.restart_grace_until(label)
         && (now < excused_until || !managed.record.awaits_stop())
     {
         return false;
@@ -179,13 +184,13 @@ fn is_running_silently(
 fn has_validator_without_instance(state: &KernelState) -> bool {
     state.nodes.all().values().any(|node| {
         state.membership.has_or_gets_seat(&node.record.public_key)
-            && node.live.beat.is_some()
+            && node.volatile.last_heartbeat.is_some()
             && state.fleet.managed_of(&node.record).is_none()
     })
 }
 
 /// Returns the nodes that an operator has drained or removed, that have no seat, and still run.
-pub(crate) fn dismissed(state: &KernelState, verdicts: &Verdicts) -> Vec<NodeId> {
+pub(crate) fn dismissed_nodes(state: &KernelState, verdicts: &LivenessVerdicts) -> Vec<NodeId> {
     if state.membership.chain().is_none() {
         return Vec::new();
     }
@@ -216,7 +221,7 @@ pub(crate) fn has_conflict(state: &KernelState, label: &NodeId) -> bool {
         .nodes
         .all()
         .get(label)
-        .and_then(|node| node.live.beat.as_ref())
+        .and_then(|node| node.volatile.last_heartbeat.as_ref())
         .and_then(|(_, beat)| beat.unfit.as_ref())
         .is_some_and(|unfit| unfit.code == UNFIT_CONFLICT)
 }

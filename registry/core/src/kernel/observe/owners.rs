@@ -10,7 +10,7 @@ use super::candidates;
 use crate::{
     Now,
     kernel::{
-        nodes::liveness::Verdicts,
+        nodes::liveness::LivenessVerdicts,
         planner::observed::{Candidate, CandidateStage, NodeOwners},
         state::KernelState,
     },
@@ -41,7 +41,7 @@ pub(crate) fn is_revoked(state: &KernelState, validator: &Member) -> bool {
 }
 
 /// Returns the owners as the planner sees them; `None` on a chain without owners.
-pub(crate) fn observed(state: &KernelState, candidates: &[Candidate]) -> Option<NodeOwners> {
+pub(crate) fn node_owners(state: &KernelState, candidates: &[Candidate]) -> Option<NodeOwners> {
     let chain = state.membership.chain()?;
     let ownership = chain.validators.ownership()?;
 
@@ -67,23 +67,33 @@ pub(crate) fn observed(state: &KernelState, candidates: &[Candidate]) -> Option<
     });
 
     Some(NodeOwners {
-        by_key: owners_of_validators.chain(owners_of_spares).collect(),
-        has_revocations: ownership
+        owner_by_node_key: owners_of_validators.chain(owners_of_spares).collect(),
+        has_unrecorded_revocations: ownership
             .owners
             .iter()
             .filter(|owner| is_key_staying(owner))
-            .any(|owner| state.endorsements.unrecorded(owner).next().is_some()),
-        is_unanchored: ownership
+            .any(|owner| {
+                state
+                    .endorsements
+                    .unrecorded_revocations(owner)
+                    .next()
+                    .is_some()
+            }),
+        is_appointment_unanchored: ownership
             .charter
             .as_ref()
-            .is_some_and(|charter| charter.generation() < state.generation),
+            .is_some_and(|charter| charter.generation() < state.authority_generation),
         awaits_approval: open_proposal
             .is_some_and(|signed| deciding_owners(&chain.validators, &signed.record).is_some()),
     })
 }
 
 /// Returns the owners as `/status` shows them, each with the number of its ready spares.
-pub(crate) fn shown(state: &KernelState, verdicts: &Verdicts, now: Now) -> Vec<OwnerStatus> {
+pub(crate) fn owner_statuses(
+    state: &KernelState,
+    verdicts: &LivenessVerdicts,
+    now: Now,
+) -> Vec<OwnerStatus> {
     let Some(ownership) = state.membership.ownership() else {
         return Vec::new();
     };

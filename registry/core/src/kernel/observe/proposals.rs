@@ -9,13 +9,13 @@ use axolotl_common::{
     registry_api::Heartbeat,
 };
 
-use super::{roster::Roster, rule_changes};
+use super::{roster::RosterBuilder, rule_changes};
 use crate::{
     Now,
     kernel::{
         membership::proposals::{ProposalOutcome, TrackedProposal},
         nodes::Node,
-        planner::observed::Observed,
+        planner::observed::ObservedCluster,
         state::KernelState,
     },
     types::{plan::SeatChange, refusal::CallRefusal},
@@ -23,14 +23,14 @@ use crate::{
 
 /// Returns the trusted nodes at the head of the chain, each with its last heartbeat. These nodes
 /// should receive every change within moments.
-pub(crate) fn followers(
+pub(crate) fn nodes_at_head(
     state: &KernelState,
     now: Now,
 ) -> impl Iterator<Item = (&Node, &Heartbeat)> {
     state.nodes.all().values().filter_map(move |node| {
-        let (received_at, beat) = node.live.beat.as_ref()?;
-        let is_at_head = state.rules.is_news(*received_at, now)
-            && node.live.caught_up_since.is_some()
+        let (received_at, beat) = node.volatile.last_heartbeat.as_ref()?;
+        let is_at_head = state.rules.is_recent(*received_at, now)
+            && node.volatile.caught_up_since.is_some()
             && beat.unfit.is_none()
             && beat.peers > 0;
 
@@ -42,7 +42,7 @@ pub(crate) fn followers(
 
 /// Returns the nodes at the head that lack the epoch in force or the open proposal. That includes a
 /// node which still holds a withdrawn proposal instead of its withdrawal.
-pub(crate) fn lagging(state: &KernelState, now: Now) -> Vec<NodeId> {
+pub(crate) fn lagging_nodes(state: &KernelState, now: Now) -> Vec<NodeId> {
     let Some(chain) = state.membership.chain() else {
         return Vec::new();
     };
@@ -55,7 +55,7 @@ pub(crate) fn lagging(state: &KernelState, now: Now) -> Vec<NodeId> {
         let lacks_proposal = open_proposal_hash.is_some() && reported_hash != open_proposal_hash;
         beat.epoch < chain.validators.epoch() || lacks_proposal
     };
-    followers(state, now)
+    nodes_at_head(state, now)
         .filter(|(_, beat)| is_lagging(beat))
         .map(|(node, _)| node.record.label.clone())
         .collect()
@@ -64,8 +64,8 @@ pub(crate) fn lagging(state: &KernelState, now: Now) -> Vec<NodeId> {
 /// Returns whether a proposal was superseded, but has not expired, so that a block could still
 /// carry it.
 pub(crate) fn is_withdrawing(proposal: &TrackedProposal<'_>, head: Height) -> bool {
-    proposal.fate == ProposalOutcome::Superseded
-        && *proposal.motion != ProposedChange::WITHDRAWAL
+    proposal.outcome == ProposalOutcome::Superseded
+        && *proposal.change != ProposedChange::WITHDRAWAL
         && proposal.signed.record.expiry_height > Some(head)
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn is_withdrawing(proposal: &TrackedProposal<'_>, head: Height) -> bo
 /// or why that change is not possible now. Returns `None` if nothing has to be signed.
 pub(crate) fn follow_up(
     state: &KernelState,
-    observed: &Observed,
+    observed: &ObservedCluster,
     now: Now,
 ) -> Option<Result<SeatChange, CallRefusal>> {
     let chain = state.membership.chain()?;
@@ -82,7 +82,7 @@ pub(crate) fn follow_up(
     }
     let newest = chain.proposals().next()?;
 
-    let change = match (newest.fate, newest.motion) {
+    let change = match (newest.outcome, newest.change) {
         // An earlier proposal that the expired one superseded could now still get into a block.
         // A withdrawal prevents that.
         (ProposalOutcome::Expired, _) => {
@@ -128,12 +128,12 @@ pub(crate) fn follow_up(
         }
         (ProposalOutcome::Displaced(_), ProposedChange::Owners { .. }) => {
             // The roster is built here only to check that the proposal is still possible.
-            let builder = Roster {
+            let builder = RosterBuilder {
                 state,
                 chain,
                 observed,
             };
-            return Some(builder.again(&newest).map(|_| SeatChange::Reissued {
+            return Some(builder.reissue(&newest).map(|_| SeatChange::Reissued {
                 voided: newest.epoch(),
             }));
         }

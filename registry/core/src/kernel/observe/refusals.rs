@@ -10,7 +10,7 @@ use axolotl_common::{NodeId, registry_api::Notice};
 use crate::{kernel::state::KernelState, mutant};
 
 /// Returns a refusal which shows that one more node would not start either.
-pub(crate) fn of_new_nodes(state: &KernelState) -> Option<&Notice> {
+pub(crate) fn new_node_refusal(state: &KernelState) -> Option<&Notice> {
     if mutant!(RefusalIgnored) {
         return None;
     }
@@ -18,24 +18,25 @@ pub(crate) fn of_new_nodes(state: &KernelState) -> Option<&Notice> {
         return Some(fault);
     }
 
-    let is_new =
-        |label: &NodeId| state.nodes.node_run_by(label).is_none() && !state.is_member(label);
+    let is_new = |label: &NodeId| {
+        state.nodes.node_run_by(label).is_none() && !state.instance_has_or_gets_seat(label)
+    };
     state
         .fleet
         .managed()
         .iter()
         .filter(|(label, managed)| !managed.record.observer && is_new(label))
-        .find_map(|(_, managed)| managed.refusal())
+        .find_map(|(_, managed)| managed.start_refusal())
 }
 
 /// Returns the refusal that an operator should see, if there is one.
-pub(crate) fn shown(state: &KernelState) -> Option<&Notice> {
+pub(crate) fn refusal_to_show(state: &KernelState) -> Option<&Notice> {
     if let Some(fault) = state.fleet.preflight_fault() {
         return Some(fault);
     }
 
     state.fleet.managed().values().find_map(|managed| {
-        let fault = managed.refusal()?;
+        let fault = managed.start_refusal()?;
 
         // A machine under maintenance is expected to refuse starts.
         let is_cordoned = state

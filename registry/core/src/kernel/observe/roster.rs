@@ -13,18 +13,18 @@ use axolotl_common::{
     registry_api::OwnerChange,
 };
 
-use super::{access, rule_changes::lacking};
+use super::{access, rule_changes::outdated_validators};
 use crate::{
     kernel::{
         membership::{chain::TrackedChain, proposals::TrackedProposal},
-        planner::observed::{CandidateStage, Observed},
+        planner::observed::{CandidateStage, ObservedCluster},
         state::KernelState,
     },
     types::{owner_refusal::OwnerRefusal, refusal::CallRefusal},
 };
 
 /// Returns the shares and the fault model that result from applying `change` to `ownership`.
-pub(crate) fn wanted(
+pub(crate) fn requested_shares(
     ownership: &Ownership,
     change: &OwnerChange,
 ) -> Result<(Vec<Share>, Option<FaultModel>), OwnerRefusal> {
@@ -84,7 +84,7 @@ struct NextSeat {
     seat: OwnedSeat,
     /// The member that keeps the seat; `None` for a new seat.
     member: Option<Member>,
-    votes: bool,
+    is_voting: bool,
 }
 
 /// Adds or removes seats of one owner until they match its share.
@@ -101,7 +101,7 @@ fn resize_to_share(seats: &mut Vec<NextSeat>, share: &Share) {
                 tenure: Tenure::Vacant,
             },
             member: None,
-            votes: false,
+            is_voting: false,
         });
     }
 
@@ -111,7 +111,7 @@ fn resize_to_share(seats: &mut Vec<NextSeat>, share: &Share) {
             .iter()
             .enumerate()
             .filter(|(_, next)| next.seat.owner == share.name)
-            .max_by_key(|(_, next)| !next.votes);
+            .max_by_key(|(_, next)| !next.is_voting);
         if let Some((index, _)) = seat_to_remove {
             seats.remove(index);
         }
@@ -119,20 +119,20 @@ fn resize_to_share(seats: &mut Vec<NextSeat>, share: &Share) {
 }
 
 /// Builds the members and the ownership of a proposal from the cluster as it is now.
-pub(crate) struct Roster<'a> {
+pub(crate) struct RosterBuilder<'a> {
     pub(crate) state: &'a KernelState,
     pub(crate) chain: &'a TrackedChain,
-    pub(crate) observed: &'a Observed,
+    pub(crate) observed: &'a ObservedCluster,
 }
 
-impl Roster<'_> {
+impl RosterBuilder<'_> {
     /// Returns the roster that gives a running chain its first owners. It has a charter if the
     /// releases of all validators support one.
-    pub(crate) fn first(
+    pub(crate) fn with_first_owners(
         &self,
         founders: &[Founder],
     ) -> Result<(Vec<Member>, Ownership), OwnerRefusal> {
-        let nodes = lacking(self.state, self.chain, |versions| !versions.owners);
+        let nodes = outdated_validators(self.state, self.chain, |versions| !versions.owners);
         if !nodes.is_empty() {
             return Err(OwnerRefusal::Unsupported { nodes });
         }
@@ -147,7 +147,7 @@ impl Roster<'_> {
     }
 
     /// Returns the roster that repeats a proposal which another record has voided.
-    pub(crate) fn again(
+    pub(crate) fn reissue(
         &self,
         voided: &TrackedProposal<'_>,
     ) -> Result<(Vec<Member>, Ownership), CallRefusal> {
@@ -160,7 +160,7 @@ impl Roster<'_> {
 
         if let Some(current) = self.chain.validators.ownership() {
             let fault_model = proposed.fault_model().or(current.fault_model());
-            return self.changed(current, &proposed.shares(), fault_model);
+            return self.with_shares(current, &proposed.shares(), fault_model);
         }
 
         // The voided proposal introduced the first owners. Its ownership can still fit the current
@@ -171,7 +171,7 @@ impl Roster<'_> {
     }
 
     /// Returns the roster in which the owners have `shares`, starting from the ownership `old`.
-    pub(crate) fn changed(
+    pub(crate) fn with_shares(
         &self,
         old: &Ownership,
         shares: &[Share],
@@ -206,7 +206,7 @@ impl Roster<'_> {
                 ..old.charter.clone().unwrap_or_default()
             }),
         };
-        next.check_quorum(self.observed.quorum)
+        next.check_quorum(self.observed.quorum_rule)
             .map_err(OwnerRefusal::from)?;
 
         let (members, voting) = self.fill_seats(seats, &mut next);
@@ -217,7 +217,7 @@ impl Roster<'_> {
         }
 
         // New seats may be vacant, so the new set could lack a quorum from its first block.
-        let quorum = self.observed.quorum.quorum(seat_count);
+        let quorum = self.observed.quorum_rule.quorum(seat_count);
         if voting < quorum {
             return Err(OwnerRefusal::Quorum { voting, quorum }.into());
         }
@@ -236,7 +236,7 @@ impl Roster<'_> {
             .map(|(seat, observed_seat)| NextSeat {
                 seat,
                 member: Some(observed_seat.member.clone()),
-                votes: observed_seat.condition.votes(),
+                is_voting: observed_seat.condition.is_voting(),
             })
             .collect();
 
@@ -248,7 +248,7 @@ impl Roster<'_> {
 
     /// Checks that the releases of all validators support charters.
     fn check_charter_support(&self) -> Result<(), OwnerRefusal> {
-        let nodes = lacking(self.state, self.chain, |versions| !versions.charter);
+        let nodes = outdated_validators(self.state, self.chain, |versions| !versions.charter);
         if nodes.is_empty() {
             Ok(())
         } else {
@@ -292,7 +292,7 @@ impl Roster<'_> {
             {
                 next_seat.seat.tenure = self.state.endorsements.tenure(spare);
                 next_seat.member = Some(spare.clone());
-                next_seat.votes = true;
+                next_seat.is_voting = true;
             }
 
             // A vacant seat is held by a placeholder, which never votes.
@@ -300,7 +300,7 @@ impl Roster<'_> {
                 placeholder(&self.chain.validators.record_hash(), members.len())
             });
             members.push(member);
-            voting_count += usize::from(next_seat.votes);
+            voting_count += usize::from(next_seat.is_voting);
             next.seats.push(next_seat.seat);
         }
 
@@ -336,7 +336,7 @@ impl Roster<'_> {
             is_owner_leaving || would_lose_bar
         };
         let endorsed_keys = self.state.endorsements.endorsed.keys();
-        let once_seated_keys = self.chain.tenures.seats.keys();
+        let once_seated_keys = self.chain.ownership_history.last_owner_by_node.keys();
         let keys_to_bar: Vec<PublicKey> = endorsed_keys
             .chain(once_seated_keys)
             .filter(needs_bar)

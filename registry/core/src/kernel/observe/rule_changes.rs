@@ -38,7 +38,7 @@ fn check_forks(
     head: Height,
 ) -> Result<(), CallRefusal> {
     if let ForkChange::Activate(ForkActivation { fork, height }) = change {
-        let nodes = lacking(state, chain, |versions| versions.fork < fork);
+        let nodes = outdated_validators(state, chain, |versions| versions.fork < fork);
         if !nodes.is_empty() {
             return Err(CallRefusal::ForkUnknown { fork, nodes });
         }
@@ -99,7 +99,7 @@ fn check_releases_support(
     now: Now,
 ) -> Result<(), CallRefusal> {
     let is_too_old = |versions: &Versions| versions.params < change.version();
-    let mut nodes = lacking(state, chain, is_too_old);
+    let mut nodes = outdated_validators(state, chain, is_too_old);
 
     // Short signatures also concern nodes without a seat. After the change, a spare of an earlier
     // release could not take a seat, and an observer could not follow the chain.
@@ -107,7 +107,7 @@ fn check_releases_support(
         .request()
         .is_some_and(|request| request.values.short_signatures);
     if enables_short_signatures {
-        let verdicts = state.verdicts(now);
+        let verdicts = state.liveness_verdicts(now);
         for node in state.nodes.all().values() {
             let record = &node.record;
             let is_healthy = verdicts
@@ -153,7 +153,7 @@ fn check_params_height(
         .and_then(|(record, _)| record.expiry_height);
     if let Some(earliest) = replaced_expiry
         && height < earliest
-        && !lacking(state, chain, |versions| !versions.charter).is_empty()
+        && !outdated_validators(state, chain, |versions| !versions.charter).is_empty()
     {
         return Err(CallRefusal::ParamsTooSoon { height, earliest });
     }
@@ -161,7 +161,7 @@ fn check_params_height(
 }
 
 /// Returns the validators whose release is too old, or unknown because they have not registered.
-pub(crate) fn lacking(
+pub(crate) fn outdated_validators(
     state: &KernelState,
     chain: &TrackedChain,
     is_too_old: impl Fn(&Versions) -> bool,

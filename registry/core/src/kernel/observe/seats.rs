@@ -27,23 +27,23 @@ use super::owners;
 use crate::{
     Now,
     kernel::{
-        fleet::lifecycle::Managed,
+        fleet::lifecycle::ManagedNode,
         nodes::{
             Node,
-            liveness::{LivenessEvidence, LivenessVerdict, RuntimeFact, Verdicts, judge},
+            liveness::{LivenessEvidence, LivenessVerdict, LivenessVerdicts, ProcessStatus, judge},
         },
         planner::observed::{Seat, ValidatorCondition},
         state::KernelState,
     },
-    types::reason::Reason,
+    types::reason::NodeStateReason,
 };
 
 /// Returns the seat of a member as the planner sees it. `reached_by_peer_at` is when a peer last
 /// reported that it reaches the member.
-pub(crate) fn seat(
+pub(crate) fn observe_seat(
     state: &KernelState,
     member: &Member,
-    verdicts: &Verdicts,
+    verdicts: &LivenessVerdicts,
     reached_by_peer_at: Option<Now>,
     now: Now,
 ) -> Seat {
@@ -58,24 +58,24 @@ pub(crate) fn seat(
         .chain()
         .is_some_and(|chain| chain.validators.is_vacant(&member.public_key));
     let condition = if is_vacant {
-        undated_failure(Reason::Vacant, false)
+        undated_failure(NodeStateReason::Vacant, false)
     } else if owners::is_revoked(state, member) {
-        undated_failure(Reason::RevokedByOwner, node_condition.votes())
+        undated_failure(NodeStateReason::RevokedByOwner, node_condition.is_voting())
     } else if node.is_none() && has_failed_to_register(state, member, reached_by_peer_at, now) {
-        undated_failure(Reason::Unregistered, false)
+        undated_failure(NodeStateReason::Unregistered, false)
     } else {
         node_condition
     };
 
-    let last_seen = node.and_then(|node| node.live.heard);
+    let last_seen = node.and_then(|node| node.volatile.last_seen_at);
     let is_report_recent = last_seen
         .max(reached_by_peer_at)
-        .is_some_and(|at| state.rules.is_news(at, now));
+        .is_some_and(|at| state.rules.is_recent(at, now));
 
     let silence = state.conduct.silences().get(&member.public_key).cloned();
     let is_syncing = verdict.is_some_and(|verdict| verdict.state == NodeState::Syncing);
     let reports_voting = node
-        .and_then(|node| node.live.beat.as_ref())
+        .and_then(|node| node.volatile.last_heartbeat.as_ref())
         .is_some_and(|(_, beat)| beat.voting);
 
     Seat {
@@ -85,12 +85,12 @@ pub(crate) fn seat(
         },
         zone: node.and_then(|node| state.failure_domain(&node.record)),
         condition,
-        leads: node.is_some_and(|node| state.conduct.leader() == Some(&node.record.label)),
-        heard: last_seen,
-        lately: is_report_recent,
-        catches_up: silence.is_none() && is_syncing && reports_voting,
-        silence,
-        running: managed.map(Managed::is_running),
+        is_leader: node.is_some_and(|node| state.conduct.leader() == Some(&node.record.label)),
+        last_seen_at: last_seen,
+        has_recent_report: is_report_recent,
+        is_catching_up: silence.is_none() && is_syncing && reports_voting,
+        lost_votes: silence,
+        is_instance_running: managed.map(ManagedNode::is_running),
         instance: managed.map(|managed| managed.record.label.clone()),
         member: member.clone(),
     }
@@ -113,34 +113,44 @@ fn has_failed_to_register(
     }
 
     let evidence = LivenessEvidence {
-        superseded: None,
-        runtime: RuntimeFact::Unmanaged,
-        heard: None,
-        beat: false,
-        syncing: false,
-        hung: false,
-        reached: reached_by_peer_at,
+        superseded_by: None,
+        process_status: ProcessStatus::Unmanaged,
+        last_seen_at: None,
+        has_sent_heartbeat: false,
+        is_syncing: false,
+        is_hung: false,
+        last_reached_by_peer_at: reached_by_peer_at,
     };
     let timings = &state.rules.timings;
-    judge(&evidence, now, timings.unhealthy_after, timings.peer_word).state == NodeState::Failed
+    judge(
+        &evidence,
+        now,
+        timings.unhealthy_after,
+        timings.peer_report_ttl,
+    )
+    .state
+        == NodeState::Failed
 }
 
 /// Returns the condition that follows from what is known about a validator's node and instance.
 fn condition_of_node(
     state: &KernelState,
     node: Option<&Node>,
-    managed: Option<&Managed>,
+    managed: Option<&ManagedNode>,
     verdict: Option<&LivenessVerdict>,
     now: Now,
 ) -> ValidatorCondition {
     let (Some(node), Some(verdict)) = (node, verdict) else {
-        return waiting(Reason::Unregistered, None);
+        return waiting(NodeStateReason::Unregistered, None);
     };
     let key = &node.record.public_key;
-    let heartbeat = node.live.beat.as_ref().map(|(_, beat)| beat);
+    let heartbeat = node.volatile.last_heartbeat.as_ref().map(|(_, beat)| beat);
 
     // The verdict lacks a reason only if the node reports in time.
-    let why = verdict.reason.clone().unwrap_or(Reason::NotVotingYet);
+    let why = verdict
+        .reason
+        .clone()
+        .unwrap_or(NodeStateReason::NotVotingYet);
 
     // An unreachable node is cut off from the registry only. Its peers reach it, so it votes.
     let seems_to_vote = match verdict.state {
@@ -157,33 +167,35 @@ fn condition_of_node(
     }
     let reports_in_time = matches!(verdict.state, NodeState::Healthy | NodeState::Syncing);
     if reports_in_time && let Some(unfit) = heartbeat.and_then(|beat| beat.unfit.as_ref()) {
-        return undated_failure(Reason::Unfit { why: unfit.clone() }, false);
+        return undated_failure(NodeStateReason::Unfit { why: unfit.clone() }, false);
     }
     if state.conduct.equivocations().contains_key(key) {
-        return undated_failure(Reason::Equivocated, is_voting);
+        return undated_failure(NodeStateReason::Equivocated, is_voting);
     }
     if node.has_lost_data() {
-        return undated_failure(Reason::DataLost, is_voting);
+        return undated_failure(NodeStateReason::DataLost, is_voting);
     }
     if node.record.leaving.is_some() {
-        return ValidatorCondition::Leaving { votes: is_voting };
+        return ValidatorCondition::Leaving { is_voting };
     }
 
     // A planned restart excuses the validator for a limited time, even if it crashes meanwhile.
     if let Some(managed) = managed
-        && let Some(excused_until) = state.feature_requests.excused_until(&managed.record.label)
+        && let Some(excused_until) = state
+            .feature_requests
+            .restart_grace_until(&managed.record.label)
         && now < excused_until
         && !is_voting
     {
-        return waiting(Reason::Upgrading, Some(excused_until));
+        return waiting(NodeStateReason::Upgrading, Some(excused_until));
     }
 
-    let exited_at = managed.map_or(Now::ZERO, Managed::ended_at);
+    let exited_at = managed.map_or(Now::ZERO, ManagedNode::ended_at);
     let is_in_crash_loop = managed
-        .and_then(|managed| managed.backoff.loops_until())
+        .and_then(|managed| managed.backoff.crash_loop_until())
         .is_some_and(|until| now < until);
     if is_in_crash_loop {
-        return failure(Reason::CrashLoop, exited_at, is_voting);
+        return failure(NodeStateReason::CrashLoop, exited_at, is_voting);
     }
 
     if is_voting {
@@ -191,9 +203,9 @@ fn condition_of_node(
     }
 
     match verdict.state {
-        NodeState::Healthy if are_votes_lost => waiting(Reason::VotesMissing, None),
-        NodeState::Healthy => waiting(Reason::NotVotingYet, None),
-        NodeState::Syncing => waiting(Reason::Syncing, None),
+        NodeState::Healthy if are_votes_lost => waiting(NodeStateReason::VotesMissing, None),
+        NodeState::Healthy => waiting(NodeStateReason::NotVotingYet, None),
+        NodeState::Syncing => waiting(NodeStateReason::Syncing, None),
         NodeState::Stopped => failure(why, exited_at, false),
         NodeState::Failed if node.is_hung() => undated_failure(why, false),
         NodeState::Failed => match managed {
@@ -202,7 +214,7 @@ fn condition_of_node(
             }
             // Only the missing heartbeats show this failure. It needs no date, because
             // `is_isolated` checks whether the other validators still report.
-            _ => undated_failure(Reason::Unheard, false),
+            _ => undated_failure(NodeStateReason::HeartbeatOverdue, false),
         },
         _ => waiting(why, verdict.deadline),
     }
@@ -212,8 +224,8 @@ fn condition_of_node(
 /// `unhealthy_after` to come back, unless the runtime keeps refusing to start it.
 fn condition_while_down(
     state: &KernelState,
-    managed: &Managed,
-    why: Reason,
+    managed: &ManagedNode,
+    why: NodeStateReason,
     now: Now,
 ) -> ValidatorCondition {
     let down_since = managed.blocked_since().unwrap_or(managed.ended_at());
@@ -226,20 +238,20 @@ fn condition_while_down(
     }
 }
 
-fn waiting(why: Reason, until: Option<Now>) -> ValidatorCondition {
+fn waiting(why: NodeStateReason, until: Option<Now>) -> ValidatorCondition {
     ValidatorCondition::Waiting { why, until }
 }
 
-fn failure(why: Reason, since: Now, is_voting: bool) -> ValidatorCondition {
+fn failure(why: NodeStateReason, since: Now, is_voting: bool) -> ValidatorCondition {
     ValidatorCondition::Failed {
         why,
         since,
-        votes: is_voting,
+        is_voting,
     }
 }
 
 /// Returns a failure that counts as known since the start of this process. The planner acts on it
 /// without waiting for a newer heartbeat from another validator.
-fn undated_failure(why: Reason, is_voting: bool) -> ValidatorCondition {
+fn undated_failure(why: NodeStateReason, is_voting: bool) -> ValidatorCondition {
     failure(why, Now::ZERO, is_voting)
 }

@@ -11,15 +11,15 @@ use super::{
 use crate::{
     Now,
     kernel::{
-        fleet::lifecycle::Managed,
+        fleet::lifecycle::ManagedNode,
         frontier,
         membership::chain::TrackedChain,
-        nodes::liveness::Verdicts,
+        nodes::liveness::LivenessVerdicts,
         planner::{
-            desired::{Desired, DesiredState},
+            desired::{DesiredCluster, DesiredState},
             observed::{
-                CandidateStage, GenesisFormation, Observed, ObservedInstance, PendingChange, Seat,
-                ValidatorCondition,
+                CandidateStage, GenesisFormation, ObservedCluster, ObservedInstance, PendingChange,
+                Seat, ValidatorCondition,
             },
             placement,
         },
@@ -27,17 +27,17 @@ use crate::{
         state::KernelState,
     },
     types::{
-        node::Leaving,
-        reason::{Fence, Reason, Removal, Stop},
-        rights::Standing,
+        node::DepartureKind,
+        reason::{DeliberateStop, Fence, NodeStateReason, RemovalReason},
+        rights::SeatApproval,
     },
 };
 
 /// Returns the desired state of the cluster.
-pub(crate) fn desired(state: &KernelState) -> Desired {
-    Desired {
-        validators: state.membership.target(),
-        shutdown: state.fleet.is_shut_down(),
+pub(crate) fn desired(state: &KernelState) -> DesiredCluster {
+    DesiredCluster {
+        validator_count: state.membership.target_validators(),
+        is_shut_down: state.fleet.is_shut_down(),
         nodes: state
             .fleet
             .managed()
@@ -48,7 +48,7 @@ pub(crate) fn desired(state: &KernelState) -> Desired {
 }
 
 /// Returns the desired state of one managed node.
-fn desired_state_of(state: &KernelState, managed: &Managed) -> DesiredState {
+fn desired_state_of(state: &KernelState, managed: &ManagedNode) -> DesiredState {
     if let Some(why) = managed.record.removing {
         return DesiredState::Removed(why);
     }
@@ -58,13 +58,13 @@ fn desired_state_of(state: &KernelState, managed: &Managed) -> DesiredState {
     let leaving = node.and_then(|node| node.record.leaving);
     let has_seat =
         node.is_some_and(|node| state.membership.has_or_gets_seat(&node.record.public_key));
-    if leaving == Some(Leaving::Delete) && !has_seat {
-        return DesiredState::Removed(Removal::Deleted);
+    if leaving == Some(DepartureKind::Delete) && !has_seat {
+        return DesiredState::Removed(RemovalReason::Deleted);
     }
 
     match managed.record.stopped {
-        Some(Stop::Drained) => DesiredState::Drained,
-        Some(_) if leaving == Some(Leaving::Drain) => DesiredState::Drained,
+        Some(DeliberateStop::Drained) => DesiredState::Drained,
+        Some(_) if leaving == Some(DepartureKind::Drain) => DesiredState::Drained,
         Some(stop) => DesiredState::Stopped(stop),
         None => DesiredState::Run,
     }
@@ -72,85 +72,90 @@ fn desired_state_of(state: &KernelState, managed: &Managed) -> DesiredState {
 
 /// Returns the observed state of the cluster. `fence` is the reason why the registry must not act,
 /// if there is one.
-pub(crate) fn observe(state: &KernelState, now: Now, fence: Option<Fence>) -> Observed {
-    let verdicts = state.verdicts(now);
+pub(crate) fn observe(state: &KernelState, now: Now, fence: Option<Fence>) -> ObservedCluster {
+    let verdicts = state.liveness_verdicts(now);
     let chain = state.membership.chain();
     let rule = chain.map_or_else(QuorumRule::default, |chain| chain.validators.rule());
 
     let seats = current_seats(state, &verdicts, now);
     let mut candidates = candidates::candidates(state, &verdicts, now);
-    placement::sort(&mut candidates, &seats, rule, state.membership.target());
+    placement::sort_candidates(
+        &mut candidates,
+        &seats,
+        rule,
+        state.membership.target_validators(),
+    );
 
-    let mut observed = Observed {
+    let mut observed = ObservedCluster {
         runs_nodes: state.fleet.runs_nodes(),
         inhibitors: inhibitors::inhibitors(state, fence, now),
-        forming: chain.is_none().then(|| formation_progress(state)),
-        quorum: rule,
+        genesis_formation: chain.is_none().then(|| formation_progress(state)),
+        quorum_rule: rule,
         seats,
-        pending: chain.and_then(|chain| pending_change_of(chain, now)),
-        recovering: state.recovering.clone(),
-        owners: owners::observed(state, &candidates),
+        pending_change: chain.and_then(|chain| pending_change_of(chain, now)),
+        recovery: state.recovery_in_progress.clone(),
+        owners: owners::node_owners(state, &candidates),
         candidates,
-        places: state
+        instances: state
             .fleet
             .managed()
             .values()
-            .map(|managed| observed_instances::place(state, managed, &verdicts, now))
+            .map(|managed| observed_instances::observe_instance(state, managed, &verdicts, now))
             .collect(),
-        unapproved: forming::unapproved(state, |node| {
+        unapproved_nodes: forming::unapproved_nodes(state, |node| {
             let health = verdicts
                 .get(&node.record.label)
                 .map(|verdict| verdict.state);
             chain.is_some() && candidates::stage(node, health) == CandidateStage::Ready
         }),
-        dismissed: observed_instances::dismissed(state, &verdicts),
-        living: candidates::living(state, &verdicts),
-        archives: state
+        dismissed_nodes: observed_instances::dismissed_nodes(state, &verdicts),
+        living_node_count: candidates::living_node_count(state, &verdicts),
+        archive_nodes: state
             .nodes
             .all()
             .iter()
             .filter(|(_, node)| node.record.archive)
             .map(|(label, _)| label.clone())
             .collect(),
-        restarting: state
+        restarting_instance: state
             .feature_requests
-            .excused
+            .restart_grace
             .clone()
             .map(|(instance, _)| instance),
         rules: state.rules.clone(),
 
         // `crate::planning` fills this in, because it depends on the history feature.
-        serving: Vec::new(),
+        nodes_serving_history: Vec::new(),
 
         // The steps below fill these in.
         cordon: None,
-        silent: None,
-        follow_up: None,
+        swap_deferral: None,
+        proposal_follow_up: None,
     };
 
     // The order matters. The cordon excuses some validators, lost votes may then make one fail, and
     // the last two steps depend on the final conditions of the seats.
     cordon::apply(state, &mut observed);
-    observed.review_silence(state.conduct.last_swap(), now);
-    archives::reserve_seat(state, &mut observed);
-    observed.follow_up = proposals::follow_up(state, &observed, now).and_then(Result::ok);
+    observed.review_lost_votes(state.conduct.last_swap(), now);
+    archives::reserve_seat_for_archive_node(state, &mut observed);
+    observed.proposal_follow_up = proposals::follow_up(state, &observed, now).and_then(Result::ok);
     observed
 }
 
 /// Returns the seats of the epoch in force; none before the genesis.
-fn current_seats(state: &KernelState, verdicts: &Verdicts, now: Now) -> Vec<Seat> {
+fn current_seats(state: &KernelState, verdicts: &LivenessVerdicts, now: Now) -> Vec<Seat> {
     let Some(chain) = state.membership.chain() else {
         return Vec::new();
     };
 
-    let reached_by_peers = state.reached(now);
+    let reached_by_peers = state.last_reached_by_peers(now);
     chain
         .validators
         .members()
         .iter()
         .map(|member| {
             let reached_at = reached_by_peers.get(&member.public_key).copied();
-            seats::seat(state, member, verdicts, reached_at, now)
+            seats::observe_seat(state, member, verdicts, reached_at, now)
         })
         .collect()
 }
@@ -174,14 +179,18 @@ fn pending_change_of(chain: &TrackedChain, now: Now) -> Option<PendingChange> {
 }
 
 /// Returns the cluster as a recovery sees it; `None` before the genesis.
-pub(crate) fn seen(state: &KernelState, now: Now, fence: Option<Fence>) -> Option<ClusterView<'_>> {
-    seen_with(state, &observe(state, now, None), now, fence)
+pub(crate) fn recovery_view(
+    state: &KernelState,
+    now: Now,
+    fence: Option<Fence>,
+) -> Option<ClusterView<'_>> {
+    recovery_view_from(state, &observe(state, now, None), now, fence)
 }
 
-/// Works like [`seen`], for a caller that already has the observed state.
-pub(crate) fn seen_with<'a>(
+/// Works like [`recovery_view`], for a caller that already has the observed state.
+pub(crate) fn recovery_view_from<'a>(
     state: &'a KernelState,
-    observed: &Observed,
+    observed: &ObservedCluster,
     now: Now,
     fence: Option<Fence>,
 ) -> Option<ClusterView<'a>> {
@@ -191,7 +200,7 @@ pub(crate) fn seen_with<'a>(
     // recovery.
     let fence = if state.fleet.is_shut_down() {
         Some(Fence::ShuttingDown)
-    } else if observed.is_isolated(now) {
+    } else if observed.is_registry_isolated(now) {
         Some(Fence::CutOff)
     } else {
         fence
@@ -201,7 +210,7 @@ pub(crate) fn seen_with<'a>(
         matches!(
             seat.condition,
             ValidatorCondition::Failed {
-                why: Reason::Unfit { .. },
+                why: NodeStateReason::Unfit { .. },
                 ..
             }
         )
@@ -212,7 +221,7 @@ pub(crate) fn seen_with<'a>(
         .any(|candidate| candidate.stage != CandidateStage::Ready);
 
     Some(ClusterView {
-        unfit: observed
+        unfit_validators: observed
             .seats
             .iter()
             .filter(is_unfit)
@@ -221,13 +230,13 @@ pub(crate) fn seen_with<'a>(
         frontier: frontier::highest(state),
         epochs: chain.epochs(),
         nodes: nodes_for_recovery(state, observed, now),
-        trust: state.rules.trust,
+        fault_model: state.rules.recovery_trust,
         platform: state.rules.platform,
         endorsements: state.endorsements.clone(),
-        exits_proven: exits::are_proven(state, now),
+        exits_prove_quorum_loss: exits::is_quorum_loss_proven(state, now),
         awaits_restarts: exits::awaits_restarts(state, &observed.seats, now),
         awaits_heartbeats: awaits_first_heartbeats(state, observed, now),
-        expects_nodes: can_add_nodes(observed) || has_unready_candidate,
+        expects_replacements: can_add_nodes(observed) || has_unready_candidate,
         fence,
     })
 }
@@ -235,14 +244,14 @@ pub(crate) fn seen_with<'a>(
 /// Returns the registered nodes that a recovery may use: all but the unfit and superseded ones.
 fn nodes_for_recovery(
     state: &KernelState,
-    observed: &Observed,
+    observed: &ObservedCluster,
     now: Now,
 ) -> BTreeMap<PublicKey, NodeView> {
-    let verdicts = state.verdicts(now);
+    let verdicts = state.liveness_verdicts(now);
 
     let mut nodes = BTreeMap::new();
     for (label, node) in state.nodes.all() {
-        let heartbeat = node.live.beat.as_ref().map(|(_, beat)| beat);
+        let heartbeat = node.volatile.last_heartbeat.as_ref().map(|(_, beat)| beat);
         let is_unfit = heartbeat.is_some_and(|beat| beat.unfit.is_some());
         if is_unfit || node.record.superseded_by.is_some() {
             continue;
@@ -252,9 +261,9 @@ fn nodes_for_recovery(
         // log of its votes.
         let has_confirmed_data = heartbeat.is_some_and(|beat| !beat.data_lost);
         let was_seen_recently = node
-            .live
-            .heard
-            .is_some_and(|at| state.rules.is_news(at, now));
+            .volatile
+            .last_seen_at
+            .is_some_and(|at| state.rules.is_recent(at, now));
 
         let is_alive = matches!(
             verdicts.get(label).map(|verdict| verdict.state),
@@ -267,12 +276,13 @@ fn nodes_for_recovery(
 
         let node_view = NodeView {
             member: node.record.as_member(),
-            stream: node.live.stream,
-            heard: has_confirmed_data && was_seen_recently,
-            live: is_alive || state.is_excused(&node.record, now),
-            candidate: candidate.is_some_and(|candidate| candidate.member.is_some()),
-            revoked: node.record.standing == Standing::Revoked,
-            level: candidate.is_some_and(|candidate| candidate.stage == CandidateStage::Ready),
+            control_stream_id: node.volatile.stream_number,
+            has_recent_heartbeat: has_confirmed_data && was_seen_recently,
+            is_expected_to_vote: is_alive || state.is_in_planned_restart(&node.record, now),
+            is_candidate: candidate.is_some_and(|candidate| candidate.member.is_some()),
+            is_revoked: node.record.approval == SeatApproval::Revoked,
+            is_caught_up: candidate
+                .is_some_and(|candidate| candidate.stage == CandidateStage::Ready),
             height: heartbeat.map_or(state.membership.origin().height(), |beat| beat.height),
         };
         nodes.insert(node.record.public_key, node_view);
@@ -282,19 +292,19 @@ fn nodes_for_recovery(
 
 /// Returns whether this process or the chain has just started, and the validators that have yet to
 /// report would complete a quorum.
-fn awaits_first_heartbeats(state: &KernelState, observed: &Observed, now: Now) -> bool {
+fn awaits_first_heartbeats(state: &KernelState, observed: &ObservedCluster, now: Now) -> bool {
     let origin_height = state.membership.origin().height();
     let has_process_just_started = now < observed.rules.timings.unhealthy_after;
     let has_chain_just_started = state
         .nodes
         .all()
         .values()
-        .all(|node| node.live.head <= origin_height);
+        .all(|node| node.volatile.last_reported_head <= origin_height);
     if !has_process_just_started && !has_chain_just_started {
         return false;
     }
 
-    let count_waiting_for = |reasons: &[Reason]| {
+    let count_waiting_for = |reasons: &[NodeStateReason]| {
         let is_waiting = |seat: &&Seat| match &seat.condition {
             ValidatorCondition::Waiting { why, .. } => reasons.contains(why),
             _ => false,
@@ -302,45 +312,46 @@ fn awaits_first_heartbeats(state: &KernelState, observed: &Observed, now: Now) -
         observed.seats.iter().filter(is_waiting).count()
     };
     let yet_to_report = count_waiting_for(&[
-        Reason::NotHeardYet,
-        Reason::NotRegisteredYet,
-        Reason::NoHeartbeatYet,
+        NodeStateReason::NotSeenSinceStart,
+        NodeStateReason::NotRegisteredYet,
+        NodeStateReason::NoHeartbeatYet,
     ]);
-    let reporting = observed.voting() + count_waiting_for(&[Reason::NotVotingYet, Reason::Syncing]);
+    let reporting = observed.voting_count()
+        + count_waiting_for(&[NodeStateReason::NotVotingYet, NodeStateReason::Syncing]);
 
-    let missing_for_quorum = observed.quorum_now().saturating_sub(reporting);
+    let missing_for_quorum = observed.current_quorum().saturating_sub(reporting);
     missing_for_quorum > 0 && missing_for_quorum <= yet_to_report
 }
 
 /// Returns whether the planner adds nodes for empty seats, now or after a back-off.
-fn can_add_nodes(observed: &Observed) -> bool {
+fn can_add_nodes(observed: &ObservedCluster) -> bool {
     let is_replacement = true;
     observed.runs_nodes
         && observed.owners.is_none()
-        && observed.room(is_replacement) > 0
-        && !observed.is_refused()
+        && observed.room_for_nodes(is_replacement) > 0
+        && !observed.runtime_refuses_new_nodes()
 }
 
 /// Returns what the genesis still needs.
 fn formation_progress(state: &KernelState) -> GenesisFormation {
-    let is_yet_to_register = |managed: &&Managed| {
-        managed.is_wanted() && state.nodes.node_run_by(&managed.record.label).is_none()
+    let is_yet_to_register = |managed: &&ManagedNode| {
+        managed.should_run() && state.nodes.node_run_by(&managed.record.label).is_none()
     };
     GenesisFormation {
-        missing: forming::waiting_for(state),
-        on_their_way: state
+        missing_nodes: forming::missing_node_count(state),
+        unregistered_instances: state
             .fleet
             .managed()
             .values()
             .filter(is_yet_to_register)
             .count(),
-        not_before: state.rules.genesis_timeout,
+        start_not_before: state.rules.genesis_timeout,
     }
 }
 
 /// Returns the zones for the first start of an instance, the best first. Returns none if the
 /// runtime knows no zones.
-pub(crate) fn zones_for(state: &KernelState, label: &NodeId, now: Now) -> Vec<Zone> {
+pub(crate) fn zones_for_first_start(state: &KernelState, label: &NodeId, now: Now) -> Vec<Zone> {
     if state.rules.zones.is_empty() {
         return Vec::new();
     }
@@ -349,13 +360,13 @@ pub(crate) fn zones_for(state: &KernelState, label: &NodeId, now: Now) -> Vec<Zo
     // Count the other running nodes that may get a seat, which observers never do. Otherwise nodes
     // that are started together would all choose the same zone.
     let may_get_seat = |instance: &&ObservedInstance| {
-        instance.running
-            && !instance.member
-            && instance.useless.is_none()
+        instance.is_running
+            && !instance.has_or_gets_seat
+            && instance.removal_reason.is_none()
             && instance.label != *label
     };
     let incoming_zones: Vec<Option<Zone>> = observed
-        .places
+        .instances
         .iter()
         .filter(may_get_seat)
         .filter_map(|instance| state.fleet.managed().get(&instance.label))
@@ -363,9 +374,9 @@ pub(crate) fn zones_for(state: &KernelState, label: &NodeId, now: Now) -> Vec<Zo
         .map(|managed| managed.zone().cloned())
         .collect();
 
-    let mut zones = placement::order(
+    let mut zones = placement::zones_by_preference(
         &observed,
-        state.membership.target(),
+        state.membership.target_validators(),
         &incoming_zones,
         &state.rules.zones,
     );

@@ -4,23 +4,25 @@
 use axolotl_common::{Member, Zone};
 
 use super::{
-    failed, is_victim,
-    observed::{Candidate, Observed},
+    has_failed, is_outgoing,
+    observed::{Candidate, ObservedCluster},
 };
-use crate::types::plan::QuorumLack;
+use crate::types::plan::QuorumShortfall;
 
 /// Returns how many more seats the zones other than `zone` would need to form a quorum.
-pub(crate) fn shortfall(observed: &Observed, zone: &Zone) -> usize {
+pub(crate) fn shortfall(observed: &ObservedCluster, zone: &Zone) -> usize {
     let seats_outside = observed.seats.iter().filter(|seat| !seat.is_in(zone));
-    observed.quorum_now().saturating_sub(seats_outside.count())
+    observed
+        .current_quorum()
+        .saturating_sub(seats_outside.count())
 }
 
 /// Returns how many seats must leave the cordoned zone, besides those that are outgoing anyway.
-pub(crate) fn moves(observed: &Observed) -> usize {
+pub(crate) fn seats_to_move(observed: &ObservedCluster) -> usize {
     let Some(cordon) = &observed.cordon else {
         return 0;
     };
-    if !cordon.drains || observed.recovering.is_some() {
+    if !cordon.moves_seats_out || observed.recovery.is_some() {
         return 0;
     }
 
@@ -31,7 +33,7 @@ pub(crate) fn moves(observed: &Observed) -> usize {
         observed
             .seats
             .iter()
-            .filter(|seat| seat.is_in(&cordon.zone) && is_victim(seat))
+            .filter(|seat| seat.is_in(&cordon.zone) && is_outgoing(seat))
             .count()
     };
     shortfall(observed, &cordon.zone).saturating_sub(leaving_anyway)
@@ -39,14 +41,17 @@ pub(crate) fn moves(observed: &Observed) -> usize {
 
 /// Returns a reason to defer the set `members` until the maintenance ends, if that set would depend
 /// more on the cordoned zone than the current one does.
-pub(crate) fn lack(observed: &Observed, members: &[Member]) -> Option<QuorumLack> {
+pub(crate) fn quorum_lack(
+    observed: &ObservedCluster,
+    members: &[Member],
+) -> Option<QuorumShortfall> {
     let zone = &observed.cordon.as_ref()?.zone;
 
     // Healing takes precedence over the maintenance.
     let removes_failed_validator = observed
         .seats
         .iter()
-        .any(|seat| failed(seat) && !members.contains(&seat.member));
+        .any(|seat| has_failed(seat) && !members.contains(&seat.member));
     if removes_failed_validator {
         return None;
     }
@@ -71,7 +76,7 @@ pub(crate) fn lack(observed: &Observed, members: &[Member]) -> Option<QuorumLack
     // The other zones may already fall short of a quorum. The change must not widen that gap.
     let n = members.len();
     let outside = n.saturating_sub(staying_inside + joining_inside);
-    let quorum = observed.quorum.quorum(n);
+    let quorum = observed.quorum_rule.quorum(n);
     let widens_shortfall = outside + shortfall(observed, zone) < quorum;
-    widens_shortfall.then_some(QuorumLack::Maintenance { outside, n, quorum })
+    widens_shortfall.then_some(QuorumShortfall::Maintenance { outside, n, quorum })
 }

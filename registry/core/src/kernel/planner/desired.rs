@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axolotl_common::NodeId;
 
-use crate::types::reason::{Removal, Stop};
+use crate::types::reason::{DeliberateStop, RemovalReason};
 
 /// The desired state of one managed node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,27 +12,27 @@ pub enum DesiredState {
     /// The node runs.
     Run,
     /// The node stays stopped.
-    Stopped(Stop),
+    Stopped(DeliberateStop),
     /// The node stays stopped and keeps its data, because the operator drained it.
     Drained,
     /// The node is removed.
-    Removed(Removal),
+    Removed(RemovalReason),
 }
 
 /// The desired state of the whole cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Desired {
+pub struct DesiredCluster {
     /// Number of validators.
-    pub validators: usize,
+    pub validator_count: usize,
     /// Whether every node is to be stopped.
-    pub shutdown: bool,
+    pub is_shut_down: bool,
     /// The desired state of each managed node, by label.
     pub nodes: BTreeMap<NodeId, DesiredState>,
 }
 
-impl Desired {
+impl DesiredCluster {
     /// Returns the desired state of a node. A node without an entry is to run.
-    pub fn of(&self, label: &NodeId) -> DesiredState {
+    pub fn state_of(&self, label: &NodeId) -> DesiredState {
         self.nodes.get(label).copied().unwrap_or(DesiredState::Run)
     }
 }

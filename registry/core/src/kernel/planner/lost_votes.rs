@@ -5,7 +5,7 @@
 //! `node/network`). If none of that helps, the cause is assumed to lie in the node or its machine.
 //! The validator is then replaced, in a *swap*, once all of the following hold:
 //!
-//! 1. Its votes have been missing for [`REPLACED_AFTER`] and for [`REPLACED_BEHIND`] decided
+//! 1. Its votes have been missing for [`LOST_VOTES_TIMEOUT`] and for [`MIN_MISSED_HEIGHTS`] decided
 //!    heights, so that its repairs have had time to work.
 //! 2. The newest reports confirm the loss, and a quorum votes without it. Otherwise the change
 //!    could not be finalised.
@@ -25,35 +25,35 @@ use std::time::Duration;
 use axolotl_common::{NodeId, registry_api::SILENT_AFTER};
 
 use super::{
-    failed,
-    observed::{Observed, Seat, ValidatorCondition},
-    owners::spares,
+    has_failed,
+    observed::{ObservedCluster, Seat, ValidatorCondition},
+    owners::spares_for,
 };
 use crate::{
     Now,
     kernel::membership::conduct::{LastSwap, SWAP_INTERVAL},
     mutant,
-    types::{plan::Waiting, reason::Reason},
+    types::{plan::PlanWaitReason, reason::NodeStateReason},
 };
 
 /// Time without votes after which a living validator is replaced. It is twice the time by which the
 /// validator has restarted its network for the first time.
-pub const REPLACED_AFTER: Duration = Duration::from_secs(30);
+pub const LOST_VOTES_TIMEOUT: Duration = Duration::from_secs(30);
 /// Decided heights without votes after which a living validator is replaced. They take 30 s on an
 /// idle chain, which decides a block every 5 s.
-pub const REPLACED_BEHIND: u64 = 6;
+pub const MIN_MISSED_HEIGHTS: u64 = 6;
 
-const _: () = assert!(SILENT_AFTER.as_secs() < REPLACED_AFTER.as_secs());
+const _: () = assert!(SILENT_AFTER.as_secs() < LOST_VOTES_TIMEOUT.as_secs());
 
-impl Observed {
+impl ObservedCluster {
     /// Declares the validator whose votes have been lost the longest to be failed, if the rules of
     /// this module allow its replacement. Otherwise records what the replacement waits for.
-    pub(crate) fn review_silence(&mut self, last_swap: Option<&LastSwap>, now: Now) {
+    pub(crate) fn review_lost_votes(&mut self, last_swap: Option<&LastSwap>, now: Now) {
         if let Some(last_swap) = last_swap
             && let Some(node) = self.successor_with_lost_votes(last_swap, now)
             && !mutant!(SeriesContinued)
         {
-            self.silent = Some(Waiting::SameSymptom { node });
+            self.swap_deferral = Some(PlanWaitReason::SuccessorVotesLost { node });
             return;
         }
 
@@ -63,7 +63,7 @@ impl Observed {
         let replace_at = replacement_time(silent_since);
         if now < replace_at {
             let waiting = ValidatorCondition::Waiting {
-                why: Reason::VotesMissing,
+                why: NodeStateReason::VotesMissing,
                 until: Some(replace_at),
             };
             self.set_condition(index, waiting);
@@ -79,33 +79,33 @@ impl Observed {
         // record is pending, the validator stays failed whatever the newest reports say.
         let is_already_decided = last_swap.is_some_and(|last| {
             last.swap.replaced == seat.member.public_key
-                && silent_since + SWAP_INTERVAL <= last.until
+                && silent_since + SWAP_INTERVAL <= last.next_swap_allowed_at
         });
-        let is_record_pending = is_already_decided && self.pending.is_some();
+        let is_record_pending = is_already_decided && self.pending_change.is_some();
         if !is_record_pending && !self.can_start_swap(seat) {
             return;
         }
 
         if let Some(gone) = self.failed_validator_to_replace_first() {
-            self.silent = Some(Waiting::GoneFirst { node, gone });
+            self.swap_deferral = Some(PlanWaitReason::FailedValidatorFirst { node, gone });
             return;
         }
 
         // Swaps are rate-limited, but repeating one that no block carried is not a new swap.
         if let Some(last) = last_swap
             && !is_already_decided
-            && now < last.until
+            && now < last.next_swap_allowed_at
             && !mutant!(SwapsUnlimited)
         {
-            let minutes = (last.until - now).as_secs().div_ceil(60);
-            self.silent = Some(Waiting::SwapPause { node, minutes });
+            let minutes = (last.next_swap_allowed_at - now).as_secs().div_ceil(60);
+            self.swap_deferral = Some(PlanWaitReason::SwapPause { node, minutes });
             return;
         }
 
         let failure = ValidatorCondition::Failed {
-            why: Reason::VotesMissing,
+            why: NodeStateReason::VotesMissing,
             since: silent_since,
-            votes: false,
+            is_voting: false,
         };
         self.set_condition(index, failure);
     }
@@ -117,7 +117,7 @@ impl Observed {
             matches!(
                 seat.condition,
                 ValidatorCondition::Waiting {
-                    why: Reason::VotesMissing,
+                    why: NodeStateReason::VotesMissing,
                     ..
                 }
             )
@@ -127,7 +127,9 @@ impl Observed {
             .iter()
             .enumerate()
             .filter(|(_, seat)| only_lacks_votes(seat))
-            .filter_map(|(index, seat)| Some((seat.silence.as_ref()?.since, seat.number, index)))
+            .filter_map(|(index, seat)| {
+                Some((seat.lost_votes.as_ref()?.detected_at, seat.number, index))
+            })
             .min()?;
         Some((index, silent_since))
     }
@@ -135,15 +137,14 @@ impl Observed {
     /// Returns whether the loss of a validator's votes is confirmed, and the others are able to
     /// finalise its replacement now.
     fn can_start_swap(&self, seat: &Seat) -> bool {
-        let is_loss_confirmed = seat
-            .silence
-            .as_ref()
-            .is_some_and(|silence| silence.is_confirmed && silence.behind >= REPLACED_BEHIND);
-        let has_quorum = self.voting_lately() >= self.quorum_now();
+        let is_loss_confirmed = seat.lost_votes.as_ref().is_some_and(|silence| {
+            silence.is_confirmed && silence.missed_heights >= MIN_MISSED_HEIGHTS
+        });
+        let has_quorum = self.recently_voting_count() >= self.current_quorum();
         // A proposal may wait for the owners for days, so it does not count as under way.
-        let is_change_under_way = self.pending.is_some() && !self.awaits_approval();
+        let is_change_under_way = self.pending_change.is_some() && !self.awaits_approval();
 
-        is_loss_confirmed && has_quorum && !is_change_under_way && self.recovering.is_none()
+        is_loss_confirmed && has_quorum && !is_change_under_way && self.recovery.is_none()
     }
 
     /// Returns a failed validator whose replacement takes precedence over a swap.
@@ -154,15 +155,15 @@ impl Observed {
 
         // A seat whose owner has no spare may wait for days, and must not hold up the swap.
         let can_be_replaced =
-            |seat: &Seat| self.owners.is_none() || spares(self, seat).next().is_some();
+            |seat: &Seat| self.owners.is_none() || spares_for(self, seat).next().is_some();
         self.seats
             .iter()
-            .find(|seat| failed(seat) && can_be_replaced(seat))
+            .find(|seat| has_failed(seat) && can_be_replaced(seat))
             .map(|seat| seat.member.node_id.clone())
     }
 
     /// Returns the successor from the last swap, if its votes were lost soon after that swap and
-    /// have been missing for [`REPLACED_AFTER`].
+    /// have been missing for [`LOST_VOTES_TIMEOUT`].
     ///
     /// The successor keeps its seat, so the newest reports, the quorum and any change under way do
     /// not matter. If they could interrupt the alert, one cause would raise it several times.
@@ -171,10 +172,10 @@ impl Observed {
             .seats
             .iter()
             .find(|seat| seat.member.public_key == last_swap.swap.successor)?;
-        let silent_since = successor.silence.as_ref()?.since;
+        let silent_since = successor.lost_votes.as_ref()?.detected_at;
 
         let has_lasted_long_enough = now >= replacement_time(silent_since);
-        let began_soon_after_swap = silent_since < last_swap.until;
+        let began_soon_after_swap = silent_since < last_swap.next_swap_allowed_at;
         let keeps_seat = matches!(successor.condition, ValidatorCondition::Waiting { .. });
         (has_lasted_long_enough && began_soon_after_swap && keeps_seat)
             .then(|| successor.member.node_id.clone())
@@ -187,8 +188,8 @@ impl Observed {
     }
 }
 
-/// Returns when a validator's votes will have been missing for [`REPLACED_AFTER`]. They had already
+/// Returns when a validator's votes will have been missing for [`LOST_VOTES_TIMEOUT`]. They had already
 /// been missing for [`SILENT_AFTER`] when the registry learned of it at `silent_since`.
 fn replacement_time(silent_since: Now) -> Now {
-    silent_since + (REPLACED_AFTER - SILENT_AFTER)
+    silent_since + (LOST_VOTES_TIMEOUT - SILENT_AFTER)
 }

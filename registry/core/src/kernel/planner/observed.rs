@@ -12,23 +12,23 @@ use axolotl_common::{Epoch, Member, NodeId, PublicKey, QuorumRule, Zone, owners:
 use super::permits::Inhibitor;
 use crate::{
     Now,
-    kernel::membership::votes::Silence,
+    kernel::membership::votes::VoteSilence,
     types::{
         instance::InstanceOrigin,
-        plan::{Recovering, SeatChange, Waiting},
-        reason::{Reason, Removal},
-        rules::Rules,
+        plan::{PlanWaitReason, RecoveryProgress, SeatChange},
+        reason::{NodeStateReason, RemovalReason},
+        rules::ClusterRules,
     },
 };
 
 /// A learner has caught up when its height is at most this far below the highest one known.
 pub const CAUGHT_UP_BLOCKS: u64 = 5;
 /// A learner must stay caught up for this long before it may become a validator.
-pub const CAUGHT_UP_FOR: Duration = Duration::from_millis(500);
+pub const MIN_CAUGHT_UP_TIME: Duration = Duration::from_millis(500);
 /// Grace period after which a node that is not needed is removed.
 pub const SURPLUS_GRACE: Duration = Duration::from_secs(10);
 /// Interval at which a step that waits for reports from the nodes is considered again.
-pub const NEWS_GRACE: Duration = Duration::from_secs(1);
+pub const REPORT_RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Whether a validator votes, and whether it keeps its seat.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,38 +38,41 @@ pub enum ValidatorCondition {
     /// The validator is not expected to vote at present, but keeps its seat for now.
     Waiting {
         /// Reason for the condition.
-        why: Reason,
+        why: NodeStateReason,
         /// When the condition changes without a new report.
         until: Option<Now>,
     },
     /// The validator is to be replaced.
     Failed {
         /// Reason for the condition.
-        why: Reason,
+        why: NodeStateReason,
         /// When the failure became known.
         since: Now,
         /// Whether the validator may still vote, as one in a crash loop does.
-        votes: bool,
+        is_voting: bool,
     },
     /// The operator has asked for the validator's removal.
     Leaving {
         /// Whether the validator votes in the meantime.
-        votes: bool,
+        is_voting: bool,
     },
 }
 
 impl ValidatorCondition {
     /// Returns whether the validator does not vote, and is not expected back.
     pub(crate) fn is_lost(&self) -> bool {
-        !self.votes() && !matches!(self, Self::Waiting { .. })
+        !self.is_voting() && !matches!(self, Self::Waiting { .. })
     }
 
     /// Returns whether the validator is expected to vote.
-    pub fn votes(&self) -> bool {
+    pub fn is_voting(&self) -> bool {
         match self {
             Self::Live => true,
             Self::Waiting { .. } => false,
-            Self::Failed { votes, .. } | Self::Leaving { votes } => *votes,
+            Self::Failed {
+                is_voting: votes, ..
+            }
+            | Self::Leaving { is_voting: votes } => *votes,
         }
     }
 }
@@ -86,18 +89,18 @@ pub struct Seat {
     /// Condition of the validator.
     pub condition: ValidatorCondition,
     /// Whether the validator is the leader.
-    pub leads: bool,
+    pub is_leader: bool,
     /// When the registry last received the validator's registration or heartbeat.
-    pub heard: Option<Now>,
+    pub last_seen_at: Option<Now>,
     /// Whether the validator, or a peer that reaches it, has reported within a heartbeat interval.
-    pub lately: bool,
+    pub has_recent_report: bool,
     /// Whether the validator is only fetching blocks that it missed, and may vote at any moment.
-    pub catches_up: bool,
+    pub is_catching_up: bool,
     /// Set when the other members report that they receive no votes from the validator. It is then
     /// not expected to vote, and [`super::lost_votes`] decides when it is replaced.
-    pub silence: Option<Silence>,
+    pub lost_votes: Option<VoteSilence>,
     /// Whether the validator's instance runs; `None` if the registry does not manage the node.
-    pub running: Option<bool>,
+    pub is_instance_running: Option<bool>,
     /// Label of the validator's instance, if the registry's runtime runs one.
     pub instance: Option<NodeId>,
 }
@@ -114,7 +117,7 @@ pub enum CandidateStage {
     /// The node has been caught up for long enough: it may become a validator.
     Ready,
     /// The node cannot take a seat yet, for this reason.
-    Coming(Reason),
+    NotReady(NodeStateReason),
 }
 
 /// A node that may become a validator.
@@ -148,32 +151,32 @@ pub struct ObservedInstance {
     /// Who created the instance.
     pub origin: InstanceOrigin,
     /// Whether the instance runs.
-    pub running: bool,
+    pub is_running: bool,
     /// Whether its node is the leader.
-    pub leads: bool,
+    pub is_leader: bool,
     /// Whether its node has a seat in the epoch in force, or gets one by a signed record.
-    pub member: bool,
+    pub has_or_gets_seat: bool,
     /// Whether the runtime has no instance, and another tool is to create one.
-    pub absent: bool,
+    pub is_absent: bool,
     /// Whether the runtime has the node's data, as far as is known.
     pub has_data: bool,
     /// Why the instance is of no further use and should be removed, if that is so.
-    pub useless: Option<Removal>,
+    pub removal_reason: Option<RemovalReason>,
     /// Whether the instance is in a crash loop.
-    pub loops: bool,
+    pub is_crash_looping: bool,
     /// The instance must not be started before this time.
-    pub not_before: Option<Now>,
+    pub backoff_until: Option<Now>,
 }
 
 /// What the genesis still needs before it can be formed.
 #[derive(Clone, Debug)]
 pub struct GenesisFormation {
     /// Nodes that have yet to register.
-    pub missing: usize,
+    pub missing_nodes: usize,
     /// Instances that run or are to be started, and whose nodes have not registered.
-    pub on_their_way: usize,
+    pub unregistered_instances: usize,
     /// Nothing is started before this time.
-    pub not_before: Now,
+    pub start_not_before: Now,
 }
 
 /// A signed record that no block carries yet.
@@ -189,52 +192,52 @@ pub struct PendingChange {
 
 /// The observed state of the whole cluster.
 #[derive(Clone, Debug)]
-pub struct Observed {
+pub struct ObservedCluster {
     /// The registry's settings.
-    pub rules: Rules,
+    pub rules: ClusterRules,
     /// Whether the registry starts and stops nodes.
     pub runs_nodes: bool,
     /// What restricts the registry. Some may have expired, so read them through
     /// [`super::permits::Permits`].
     pub inhibitors: Vec<Inhibitor>,
     /// What the genesis still needs; `None` once it is formed.
-    pub forming: Option<GenesisFormation>,
+    pub genesis_formation: Option<GenesisFormation>,
     /// The quorum rule of the chain.
-    pub quorum: QuorumRule,
+    pub quorum_rule: QuorumRule,
     /// Validators of the epoch in force, in list order; empty before the genesis.
     pub seats: Vec<Seat>,
     /// The newest signed record, if no block carries it yet.
-    pub pending: Option<PendingChange>,
+    pub pending_change: Option<PendingChange>,
     /// The record to sign next because the newest proposal was displaced or has expired.
-    pub follow_up: Option<SeatChange>,
+    pub proposal_follow_up: Option<SeatChange>,
     /// The recovery under way. It chooses the members, and the planner only prepares replacements.
-    pub recovering: Option<Recovering>,
+    pub recovery: Option<RecoveryProgress>,
     /// Nodes that may become validators, in the order in which they are used.
     pub candidates: Vec<Candidate>,
     /// Who owns the seats and the candidates; `None` on a chain without owners.
     pub owners: Option<NodeOwners>,
     /// The instances of all managed nodes.
-    pub places: Vec<ObservedInstance>,
+    pub instances: Vec<ObservedInstance>,
     /// Why a validator whose votes are lost is not replaced now.
-    pub silent: Option<Waiting>,
+    pub swap_deferral: Option<PlanWaitReason>,
     /// Nodes that have caught up and wait for an operator's approval.
-    pub unapproved: Vec<NodeId>,
+    pub unapproved_nodes: Vec<NodeId>,
     /// Nodes that an operator removed, that have no seat and still run. They are directed to stop.
-    pub dismissed: Vec<NodeId>,
+    pub dismissed_nodes: Vec<NodeId>,
     /// Nodes that an operator removed, but that keep running until others have fetched the older
     /// blocks from them.
-    pub serving: Vec<NodeId>,
+    pub nodes_serving_history: Vec<NodeId>,
     /// Number of living nodes that are validators or may become validators. Excludes observers.
-    pub living: usize,
+    pub living_node_count: usize,
     /// Nodes that keep the state of every block.
-    pub archives: BTreeSet<NodeId>,
+    pub archive_nodes: BTreeSet<NodeId>,
     /// The instance that is away for a planned restart.
-    pub restarting: Option<NodeId>,
+    pub restarting_instance: Option<NodeId>,
     /// The zone whose absence is planned.
     pub cordon: Option<Cordon>,
 }
 
-impl Observed {
+impl ObservedCluster {
     /// Returns whether a proposal waits for the owners. Any record would void its approvals.
     pub(crate) fn awaits_approval(&self) -> bool {
         self.owners
@@ -243,36 +246,37 @@ impl Observed {
     }
 
     /// Returns how many votes finalise a block in the epoch in force.
-    pub fn quorum_now(&self) -> usize {
-        self.quorum.quorum(self.seats.len())
+    pub fn current_quorum(&self) -> usize {
+        self.quorum_rule.quorum(self.seats.len())
     }
 
     /// Returns whether a candidate may take a seat. On a chain with owners, the seat's owner must
     /// have endorsed the candidate.
     pub fn may_take(&self, candidate: &Candidate, seat: &Seat) -> bool {
         self.owners.as_ref().is_none_or(|owners| {
-            let seat_owner = owners.by_key.get(&seat.member.public_key);
-            seat_owner.is_some() && owners.of(candidate) == seat_owner
+            let seat_owner = owners.owner_by_node_key.get(&seat.member.public_key);
+            seat_owner.is_some() && owners.owner_of(candidate) == seat_owner
         })
     }
 
     /// Returns whether the runtime cannot start a new node.
-    pub fn is_refused(&self) -> bool {
+    pub fn runtime_refuses_new_nodes(&self) -> bool {
         self.inhibitors
             .iter()
             .any(|inhibitor| matches!(inhibitor, Inhibitor::CannotHeal { .. }))
     }
 
     /// Returns how many nodes may be added for seats. A replacement may exceed `MAX_NODES` by one.
-    pub fn room(&self, is_replacement: bool) -> usize {
-        (self.rules.max_living() + usize::from(is_replacement)).saturating_sub(self.living)
+    pub fn room_for_nodes(&self, is_replacement: bool) -> usize {
+        (self.rules.max_live_nodes() + usize::from(is_replacement))
+            .saturating_sub(self.living_node_count)
     }
 
     /// Returns how many validators are expected to vote.
-    pub fn voting(&self) -> usize {
+    pub fn voting_count(&self) -> usize {
         self.seats
             .iter()
-            .filter(|seat| seat.condition.votes())
+            .filter(|seat| seat.condition.is_voting())
             .count()
     }
 
@@ -280,38 +284,43 @@ impl Observed {
     ///
     /// Validators that go silent together are not all declared failed at the same moment. Counting
     /// those without a recent report could therefore show a quorum that no longer exists.
-    pub fn voting_lately(&self) -> usize {
+    pub fn recently_voting_count(&self) -> usize {
         self.seats
             .iter()
-            .filter(|seat| seat.lately && seat.condition.votes())
+            .filter(|seat| seat.has_recent_report && seat.condition.is_voting())
             .count()
     }
 
     /// Returns whether a validator is away for a planned restart.
     fn is_in_planned_restart(&self, seat: &Seat) -> bool {
-        self.restarting.is_some() && seat.instance == self.restarting
+        self.restarting_instance.is_some() && seat.instance == self.restarting_instance
     }
 
     /// Returns whether no validator has reported recently, although the runtime says that at least
     /// one runs. In that case the registry is cut off, and the validators have not failed.
-    pub fn is_isolated(&self, now: Now) -> bool {
+    pub fn is_registry_isolated(&self, now: Now) -> bool {
         // A registry that has just started cannot have received heartbeats yet.
-        let has_just_started = self.rules.is_news(Now::ZERO, now);
+        let has_just_started = self.rules.is_recent(Now::ZERO, now);
         if self.seats.is_empty() || has_just_started {
             return false;
         }
 
-        let should_report =
-            |seat: &Seat| seat.running == Some(true) && !self.is_in_planned_restart(seat);
-        let has_reported = |seat: &Seat| seat.heard.is_some_and(|at| self.rules.is_news(at, now));
+        let should_report = |seat: &Seat| {
+            seat.is_instance_running == Some(true) && !self.is_in_planned_restart(seat)
+        };
+        let has_reported = |seat: &Seat| {
+            seat.last_seen_at
+                .is_some_and(|at| self.rules.is_recent(at, now))
+        };
         self.seats.iter().any(should_report) && !self.seats.iter().any(has_reported)
     }
 
     /// Returns whether the registry's own isolation is ruled out as the cause of a failure: some
     /// validator has reported since the failure, or the runtime runs no validator that could.
-    pub fn is_confirmed(&self, failed_since: Now) -> bool {
-        let has_reported_since = |seat: &Seat| seat.heard.is_some_and(|at| at >= failed_since);
-        let is_running = |seat: &Seat| seat.running == Some(true);
+    pub fn is_failure_confirmed(&self, failed_since: Now) -> bool {
+        let has_reported_since =
+            |seat: &Seat| seat.last_seen_at.is_some_and(|at| at >= failed_since);
+        let is_running = |seat: &Seat| seat.is_instance_running == Some(true);
         self.seats.iter().any(has_reported_since) || !self.seats.iter().any(is_running)
     }
 }
@@ -320,19 +329,20 @@ impl Observed {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeOwners {
     /// The owner of each member's seat, and of each endorsed candidate.
-    pub by_key: BTreeMap<PublicKey, OwnerName>,
+    pub owner_by_node_key: BTreeMap<PublicKey, OwnerName>,
     /// Whether owners have revoked nodes that no signed record lists.
-    pub has_revocations: bool,
+    pub has_unrecorded_revocations: bool,
     /// Whether the pending record waits for the owners, which may take days.
     pub awaits_approval: bool,
     /// Whether the owners have appointed this registry, and no record says so yet.
-    pub is_unanchored: bool,
+    pub is_appointment_unanchored: bool,
 }
 
 impl NodeOwners {
     /// Returns the owner who has endorsed a candidate.
-    pub fn of(&self, candidate: &Candidate) -> Option<&OwnerName> {
-        self.by_key.get(&candidate.member.as_ref()?.public_key)
+    pub fn owner_of(&self, candidate: &Candidate) -> Option<&OwnerName> {
+        self.owner_by_node_key
+            .get(&candidate.member.as_ref()?.public_key)
     }
 }
 
@@ -342,9 +352,9 @@ pub struct Cordon {
     /// The zone that may be switched off.
     pub zone: Zone,
     /// Whether its seats are to move to other zones.
-    pub drains: bool,
+    pub moves_seats_out: bool,
     /// Instances that are kept although they are down.
-    pub instances: BTreeSet<NodeId>,
+    pub excused_instances: BTreeSet<NodeId>,
     /// Number of spares that will return with the zone.
-    pub spares: usize,
+    pub excused_spare_count: usize,
 }

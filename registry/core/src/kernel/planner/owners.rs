@@ -5,14 +5,15 @@
 //! removes no seat, and starts no node.
 
 use super::{
-    observed::{Candidate, CandidateStage, NodeOwners, Observed, Seat},
-    propose, ready_member, swapped,
+    members_after_swap,
+    observed::{Candidate, CandidateStage, NodeOwners, ObservedCluster, Seat},
+    propose, ready_member,
 };
-use crate::types::plan::{Action, Plan, SeatChange, Waiting};
+use crate::types::plan::{Plan, PlanAction, PlanWaitReason, SeatChange};
 
 /// Returns the candidates that a seat's owner has endorsed, those that have caught up first.
-pub(super) fn spares<'a>(
-    observed: &'a Observed,
+pub(super) fn spares_for<'a>(
+    observed: &'a ObservedCluster,
     seat: &'a Seat,
 ) -> impl Iterator<Item = &'a Candidate> {
     observed
@@ -22,32 +23,34 @@ pub(super) fn spares<'a>(
 }
 
 /// Reports the outgoing seats whose owner has no spare, and the spares that are still catching up.
-pub(super) fn report(
-    observed: &Observed,
+pub(super) fn report_waiting_seats(
+    observed: &ObservedCluster,
     owners: &NodeOwners,
     outgoing: &[&Seat],
     plan: &mut Plan,
 ) {
     for (index, seat) in outgoing.iter().enumerate() {
-        let Some(owner) = owners.by_key.get(&seat.member.public_key) else {
+        let Some(owner) = owners.owner_by_node_key.get(&seat.member.public_key) else {
             continue;
         };
 
         // Each earlier outgoing seat of the same owner uses up one of that owner's spares.
         let spares_taken = outgoing[..index]
             .iter()
-            .filter(|earlier| owners.by_key.get(&earlier.member.public_key) == Some(owner))
+            .filter(|earlier| {
+                owners.owner_by_node_key.get(&earlier.member.public_key) == Some(owner)
+            })
             .count();
-        let Some(spare) = spares(observed, seat).nth(spares_taken) else {
-            plan.waiting.push(Waiting::SeatWaits {
+        let Some(spare) = spares_for(observed, seat).nth(spares_taken) else {
+            plan.waiting.push(PlanWaitReason::SeatWaits {
                 node: seat.member.node_id.clone(),
                 owner: owner.clone(),
             });
             continue;
         };
 
-        if let CandidateStage::Coming(why) = &spare.stage {
-            plan.waiting.push(Waiting::Candidate {
+        if let CandidateStage::NotReady(why) = &spare.stage {
+            plan.waiting.push(PlanWaitReason::Candidate {
                 node: spare.label.clone(),
                 why: why.clone(),
             });
@@ -57,39 +60,44 @@ pub(super) fn report(
 
 /// Plans at most one record: a replacement, or else a record with the same members that lists the
 /// owners' revocations or anchors this registry's appointment.
-pub(super) fn change(
-    observed: &Observed,
+pub(super) fn plan_change(
+    observed: &ObservedCluster,
     owners: &NodeOwners,
     outgoing: &[&Seat],
     plan: &mut Plan,
 ) {
     // Skip the seats whose owner has no ready spare, so that they do not hold up the others.
     for seat in outgoing {
-        if let Some(newcomer) = spares(observed, seat).find_map(ready_member) {
+        if let Some(newcomer) = spares_for(observed, seat).find_map(ready_member) {
             let why = SeatChange::Replaced {
                 node: seat.member.node_id.clone(),
                 by: newcomer.node_id.clone(),
             };
-            propose(observed, swapped(observed, seat, newcomer), why, plan);
+            propose(
+                observed,
+                members_after_swap(observed, seat, newcomer),
+                why,
+                plan,
+            );
             return;
         }
     }
 
-    let why = if owners.has_revocations {
+    let why = if owners.has_unrecorded_revocations {
         SeatChange::Revocations
-    } else if owners.is_unanchored {
+    } else if owners.is_appointment_unanchored {
         SeatChange::Anchor
     } else {
         return;
     };
 
     // The members stay the same, so only the quorum of the current set has to be checked.
-    if observed.voting_lately() >= observed.quorum_now() {
+    if observed.recently_voting_count() >= observed.current_quorum() {
         let members = observed
             .seats
             .iter()
             .map(|seat| seat.member.clone())
             .collect();
-        plan.actions.push(Action::Propose { members, why });
+        plan.actions.push(PlanAction::Propose { members, why });
     }
 }

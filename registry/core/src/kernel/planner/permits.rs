@@ -10,10 +10,10 @@ use axolotl_common::registry_api::Notice;
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantArray, VariantNames};
 
-use super::{desired::Desired, observed::Observed};
+use super::{desired::DesiredCluster, observed::ObservedCluster};
 use crate::{
     Now,
-    types::{plan::Waiting, reason::Fence},
+    types::{plan::PlanWaitReason, reason::Fence},
 };
 
 /// Something that the registry does without being asked.
@@ -146,7 +146,7 @@ impl Inhibitor {
     }
 
     /// Returns when the inhibitor ends, if a timer ends it.
-    pub fn until(&self) -> Option<Now> {
+    pub fn expires_at(&self) -> Option<Now> {
         match self {
             Self::SpawnPause { until }
             | Self::GracePeriod { until }
@@ -156,7 +156,7 @@ impl Inhibitor {
     }
 
     /// Returns whether the inhibitor arises in normal operation, and needs no repair to end.
-    pub fn is_passing(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         matches!(
             self,
             Self::Contact { .. }
@@ -178,9 +178,9 @@ impl fmt::Display for Inhibitor {
             Self::RuntimeDown { fault } => write!(f, "the runtime does not respond: {fault}"),
             Self::SignerDown { fault } => write!(f, "nothing can be signed: {fault}"),
             Self::NoRuntime => f.write_str("this registry does not start nodes"),
-            &Self::Contact { have, needed } => Waiting::Contact { have, needed }.fmt(f),
+            &Self::Contact { have, needed } => PlanWaitReason::Contact { have, needed }.fmt(f),
             Self::CannotHeal { fault } => write!(f, "the runtime cannot start a node: {fault}"),
-            Self::SpawnPause { .. } => Waiting::SpawnPause.fmt(f),
+            Self::SpawnPause { .. } => PlanWaitReason::SpawnPause.fmt(f),
             Self::GracePeriod { .. } => {
                 f.write_str("nodes have just stopped or returned, and more may follow")
             }
@@ -202,20 +202,23 @@ pub struct Permits(Vec<Inhibitor>);
 impl Permits {
     /// Collects the observed inhibitors that have not expired, and those that follow from the rest
     /// of the state.
-    pub fn of(desired: &Desired, observed: &Observed, now: Now) -> Self {
+    pub fn of(desired: &DesiredCluster, observed: &ObservedCluster, now: Now) -> Self {
         let mut inhibitors = Vec::new();
-        if desired.shutdown {
+        if desired.is_shut_down {
             inhibitors.push(Inhibitor::ShutDown);
         }
         if !observed.runs_nodes {
             inhibitors.push(Inhibitor::NoRuntime);
         }
 
-        let is_unexpired =
-            |inhibitor: &&Inhibitor| inhibitor.until().is_none_or(|expires_at| now < expires_at);
+        let is_unexpired = |inhibitor: &&Inhibitor| {
+            inhibitor
+                .expires_at()
+                .is_none_or(|expires_at| now < expires_at)
+        };
         inhibitors.extend(observed.inhibitors.iter().filter(is_unexpired).cloned());
 
-        if observed.recovering.is_some() {
+        if observed.recovery.is_some() {
             inhibitors.push(Inhibitor::Recovering);
         }
         if observed.cordon.is_some() {
@@ -224,7 +227,7 @@ impl Permits {
 
         // Isolation is reported as the fence only if no other fence applies.
         let mut permits = Self(inhibitors);
-        if permits.fence().is_none() && observed.is_isolated(now) {
+        if permits.fence().is_none() && observed.is_registry_isolated(now) {
             permits.0.push(Inhibitor::Fenced(Fence::CutOff));
         }
         permits
@@ -248,13 +251,13 @@ impl Permits {
         self.0
             .iter()
             .filter(|inhibitor| inhibitor.refuses(operation))
-            .min_by_key(|inhibitor| inhibitor.is_passing())
+            .min_by_key(|inhibitor| inhibitor.is_transient())
     }
 
     /// Returns why an operation will still be refused once the transient inhibitors have ended.
     pub fn lasting_refusal(&self, operation: Operation) -> Option<&Inhibitor> {
         self.refusal(operation)
-            .filter(|inhibitor| !inhibitor.is_passing())
+            .filter(|inhibitor| !inhibitor.is_transient())
     }
 
     /// Returns whether an operation is permitted now.

@@ -11,46 +11,46 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::{NodeId, QuorumRule, Zone};
 
-use super::observed::{Candidate, CandidateStage, Observed, Seat, ValidatorCondition};
-use crate::types::{instance::InstanceOrigin, reason::Reason};
+use super::observed::{Candidate, CandidateStage, ObservedCluster, Seat, ValidatorCondition};
+use crate::types::{instance::InstanceOrigin, reason::NodeStateReason};
 
 /// Counts the nodes of one zone.
 #[derive(Clone, Copy, Debug, Default)]
 struct ZoneTally {
     /// Validators that keep their seat.
-    stays: usize,
+    staying_validators: usize,
     /// Validators that lose their seat.
-    lost: usize,
+    outgoing_validators: usize,
     /// Validators that lose their seat because they have stopped sending heartbeats.
-    silent: usize,
+    silent_validators: usize,
     /// Nodes that are expected to take a seat.
-    coming: usize,
+    incoming_nodes: usize,
 }
 
 /// How suitable a zone is for one more validator. The lowest rank is the best, and the fields are
 /// compared in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Rank {
+pub struct ZoneRank {
     /// Whether every node of the zone has gone silent, so that the whole zone may be down.
     is_silent: bool,
     /// Whether the zone already holds as many validators as may fail at once.
     is_full: bool,
     /// Whether the zone has a successor for every validator that it loses.
-    lacks_none: bool,
+    has_all_successors: bool,
     /// Validators that stay in the zone, plus the nodes that are expected to take a seat there.
-    nodes: usize,
+    expected_validators: usize,
 }
 
 /// How the validators are distributed over the zones.
 #[derive(Clone, Debug)]
-pub struct Occupancy<'a> {
+pub struct ZoneOccupancy<'a> {
     /// The key `None` collects the nodes whose zone is unknown.
     zones: BTreeMap<Option<&'a Zone>, ZoneTally>,
     /// Validators that may fail at the same time.
-    most: usize,
+    tolerated_failures: usize,
 }
 
-impl<'a> Occupancy<'a> {
+impl<'a> ZoneOccupancy<'a> {
     /// Counts the validators in each zone. The tolerated failures are those of the current set, or
     /// of a set of `desired_validators` if that is larger.
     pub fn of(seats: &'a [Seat], rule: QuorumRule, desired_validators: usize) -> Self {
@@ -59,43 +59,50 @@ impl<'a> Occupancy<'a> {
             let tally = zones.entry(seat.zone.as_ref()).or_default();
             match &seat.condition {
                 ValidatorCondition::Failed { why, .. } => {
-                    tally.lost += 1;
-                    tally.silent += usize::from(*why == Reason::Unheard);
+                    tally.outgoing_validators += 1;
+                    tally.silent_validators +=
+                        usize::from(*why == NodeStateReason::HeartbeatOverdue);
                 }
-                ValidatorCondition::Leaving { .. } => tally.lost += 1,
-                ValidatorCondition::Live | ValidatorCondition::Waiting { .. } => tally.stays += 1,
+                ValidatorCondition::Leaving { .. } => tally.outgoing_validators += 1,
+                ValidatorCondition::Live | ValidatorCondition::Waiting { .. } => {
+                    tally.staying_validators += 1;
+                }
             }
         }
 
         let set_size = seats.len().max(desired_validators);
         Self {
             zones,
-            most: set_size - rule.quorum(set_size),
+            tolerated_failures: set_size - rule.quorum(set_size),
         }
     }
 
     /// Returns how many validators in a zone keep their seat.
-    pub fn staying(&self, zone: Option<&Zone>) -> usize {
-        self.zones.get(&zone).map_or(0, |tally| tally.stays)
+    pub fn staying_in(&self, zone: Option<&Zone>) -> usize {
+        self.zones
+            .get(&zone)
+            .map_or(0, |tally| tally.staying_validators)
     }
 
     /// Returns whether it helps to move a seat between two zones: `from` holds more validators than
     /// may fail, and would still hold at least as many as `to` after the move.
-    pub fn is_relieved(&self, from: &Zone, to: &Zone) -> bool {
-        let in_source = self.staying(Some(from));
-        let in_destination = self.staying(Some(to));
-        in_source > self.most && in_source > in_destination + 1
+    pub fn is_improved_by_move(&self, from: &Zone, to: &Zone) -> bool {
+        let in_source = self.staying_in(Some(from));
+        let in_destination = self.staying_in(Some(to));
+        in_source > self.tolerated_failures && in_source > in_destination + 1
     }
 
     /// Returns how suitable a zone is for one more validator.
-    pub fn rank(&self, zone: Option<&Zone>) -> Rank {
+    pub fn rank(&self, zone: Option<&Zone>) -> ZoneRank {
         let tally = self.zones.get(&zone).copied().unwrap_or_default();
-        let expected_validators = tally.stays + tally.coming;
-        Rank {
-            is_silent: expected_validators == 0 && tally.lost > 0 && tally.silent == tally.lost,
-            is_full: expected_validators >= self.most,
-            lacks_none: tally.lost <= tally.coming,
-            nodes: expected_validators,
+        let expected_validators = tally.staying_validators + tally.incoming_nodes;
+        ZoneRank {
+            is_silent: expected_validators == 0
+                && tally.outgoing_validators > 0
+                && tally.silent_validators == tally.outgoing_validators,
+            is_full: expected_validators >= self.tolerated_failures,
+            has_all_successors: tally.outgoing_validators <= tally.incoming_nodes,
+            expected_validators,
         }
     }
 }
@@ -105,7 +112,7 @@ impl<'a> Occupancy<'a> {
 ///
 /// Each candidate counts as seated when the ones behind it are ranked, so that every prefix of the
 /// list is spread over the zones.
-pub fn sort(
+pub fn sort_candidates(
     candidates: &mut [Candidate],
     seats: &[Seat],
     rule: QuorumRule,
@@ -116,7 +123,7 @@ pub fn sort(
         .iter()
         .filter_map(|candidate| candidate.zone.clone())
         .collect();
-    let mut occupancy = Occupancy::of(seats, rule, desired_validators);
+    let mut occupancy = ZoneOccupancy::of(seats, rule, desired_validators);
     let is_created_by_registry =
         |(_, origin): &(NodeId, InstanceOrigin)| *origin == InstanceOrigin::Registry;
 
@@ -136,21 +143,30 @@ pub fn sort(
             .zone
             .as_ref()
             .and_then(|zone| candidate_zones.get(zone));
-        occupancy.zones.entry(chosen_zone).or_default().coming += 1;
+        occupancy
+            .zones
+            .entry(chosen_zone)
+            .or_default()
+            .incoming_nodes += 1;
     }
 }
 
 /// Returns `zones` in the order of preference for one more node. `incoming_zones` has the zone of
 /// each node that is expected to take a seat, and such a node counts as if it had one.
-pub fn order(
-    observed: &Observed,
+pub fn zones_by_preference(
+    observed: &ObservedCluster,
     desired_validators: usize,
     incoming_zones: &[Option<Zone>],
     zones: &BTreeSet<Zone>,
 ) -> Vec<Zone> {
-    let mut occupancy = Occupancy::of(&observed.seats, observed.quorum, desired_validators);
+    let mut occupancy =
+        ZoneOccupancy::of(&observed.seats, observed.quorum_rule, desired_validators);
     for zone in incoming_zones {
-        occupancy.zones.entry(zone.as_ref()).or_default().coming += 1;
+        occupancy
+            .zones
+            .entry(zone.as_ref())
+            .or_default()
+            .incoming_nodes += 1;
     }
 
     let mut ranked_zones: Vec<Zone> = zones.iter().cloned().collect();

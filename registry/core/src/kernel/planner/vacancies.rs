@@ -2,30 +2,34 @@
 
 use axolotl_common::PublicKey;
 
-use super::{cordon, desired::Desired, is_victim, observed::Observed};
+use super::{cordon, desired::DesiredCluster, is_outgoing, observed::ObservedCluster};
 
 /// Returns how many candidates are needed to reach the desired number of validators if
 /// `outgoing_count` validators lose their seat, and to move seats out of a cordoned zone.
-pub(crate) fn newcomers(desired: &Desired, observed: &Observed, outgoing_count: usize) -> usize {
+pub(crate) fn newcomers_needed(
+    desired: &DesiredCluster,
+    observed: &ObservedCluster,
+    outgoing_count: usize,
+) -> usize {
     let current_size = observed.seats.len();
 
     // Outgoing seats beyond the desired number are normally not filled. But a recovery must fill
     // them, because its set is as large as the one that was lost.
-    let target_size = if observed.recovering.is_some() {
-        desired.validators.max(current_size)
+    let target_size = if observed.recovery.is_some() {
+        desired.validator_count.max(current_size)
     } else {
-        desired.validators
+        desired.validator_count
     };
 
-    (outgoing_count + target_size).saturating_sub(current_size) + cordon::moves(observed)
+    (outgoing_count + target_size).saturating_sub(current_size) + cordon::seats_to_move(observed)
 }
 
 /// Returns how many seats have no survivor in the epoch record on which survivors are locked.
 ///
 /// A recovery continues from that record and must fill all these seats, including those that the
 /// record adds or takes from a survivor.
-pub(crate) fn of_locked_record(observed: &Observed) -> usize {
-    let Some(recovery) = &observed.recovering else {
+pub(crate) fn unfilled_locked_seats(observed: &ObservedCluster) -> usize {
+    let Some(recovery) = &observed.recovery else {
         return 0;
     };
 
@@ -33,10 +37,10 @@ pub(crate) fn of_locked_record(observed: &Observed) -> usize {
         observed
             .seats
             .iter()
-            .any(|seat| !is_victim(seat) && seat.member.public_key == *key)
+            .any(|seat| !is_outgoing(seat) && seat.member.public_key == *key)
     };
     recovery
-        .locked
+        .locked_record_members
         .iter()
         .filter(|key| !is_survivor(key))
         .count()

@@ -16,35 +16,35 @@ use axolotl_common::{
 };
 
 use super::{
-    Epochs, MAX_ANSWERING,
-    reported::{Position, is_oversized},
+    KnownEpochs, MAX_ANSWERING_NODES,
+    reported::{StatedPosition, is_oversized},
 };
 use crate::{Now, mutant, types::recovery_state::DurableRecoveryState};
 
 /// What one node has answered, merged over all its answers.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Said {
+pub(super) struct AnswersOfNode {
     /// The newest registry start that the node has accepted.
-    pub(super) met: Option<RegistryStart>,
+    pub(super) accepted_start: Option<RegistryStart>,
     /// Generation of the authority key under which the node accepted that start.
-    pub(super) generation: u64,
+    pub(super) authority_generation: u64,
     /// The highest ballot that the node has answered. The node rejects lower ones.
-    pub(super) promised: Option<Ballot>,
+    pub(super) promised_ballot: Option<Ballot>,
     /// The highest epoch that the node has sealed.
-    pub(super) sealed: Option<Epoch>,
+    pub(super) sealed_epoch: Option<Epoch>,
     /// Epoch number of the draft that the node has staged.
-    pub(super) staged_number: Option<Epoch>,
+    pub(super) staged_epoch: Option<Epoch>,
     /// The draft itself, kept only if a record named the node as a validator when it answered.
-    pub(super) staged: Option<StagedDraft>,
+    pub(super) staged_draft: Option<StagedDraft>,
     /// When the node last previewed its statement, and that preview.
-    pub(super) survey: Option<(Now, SealPreview)>,
+    pub(super) seal_preview: Option<(Now, SealPreview)>,
     /// The node's head and lock, from its last preview or statement.
-    pub(super) position: Option<Position>,
+    pub(super) stated_position: Option<StatedPosition>,
     /// Number of a record that the node reports, and that this store can neither find nor verify.
-    pub(super) unverified: Option<Epoch>,
+    pub(super) unverified_epoch: Option<Epoch>,
     /// Number of a reported record whose signer may have been appointed by owners that this store
     /// does not know.
-    pub(super) of_other_owners: Option<Epoch>,
+    pub(super) epoch_of_unknown_owners: Option<Epoch>,
     /// Why the node did not carry out the last directive.
     pub(super) refusal: Option<Notice>,
 }
@@ -60,17 +60,17 @@ pub enum AnswerFault {
     ForeignStatement,
     /// Neither a certificate nor a record in the store makes the statement's head final.
     #[error("it does not prove that its last block is final")]
-    NotFinal,
+    HeadNotFinal,
     /// The sealed epoch is so high that no record could have a number above it. Honest nodes refuse
     /// to seal so far ahead.
     #[error("it claims a seal too far above the current epoch")]
-    SealJump,
+    SealTooFarAhead,
     /// The statement is invalid.
     #[error(transparent)]
     Statement(#[from] StatementError),
     /// The reported record is not signed by an authority of this chain.
     #[error("record {epoch} is not signed by this authority")]
-    Authority {
+    UnknownAuthority {
         /// Epoch of the record.
         epoch: Epoch,
     },
@@ -82,32 +82,32 @@ impl AnswerFault {
         match self {
             Self::ForeignAcknowledgement => "foreign_acknowledgement",
             Self::ForeignStatement => "foreign_statement",
-            Self::NotFinal => "not_final",
-            Self::SealJump => "seal_jump",
+            Self::HeadNotFinal => "not_final",
+            Self::SealTooFarAhead => "seal_jump",
             Self::Statement(_) => "statement",
-            Self::Authority { .. } => "authority",
+            Self::UnknownAuthority { .. } => "authority",
         }
     }
 }
 
 /// The answers of all nodes.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Answers {
-    said: BTreeMap<PublicKey, Said>,
+pub(super) struct CollectedAnswers {
+    by_node: BTreeMap<PublicKey, AnswersOfNode>,
     /// Verified statements that are not durable yet, by author.
-    unsaved: BTreeMap<PublicKey, SignedStatement>,
+    unsaved_statements: BTreeMap<PublicKey, SignedStatement>,
     /// The last acknowledgement of each node. Its signature is verified when it is counted.
-    acknowledged: BTreeMap<PublicKey, Acknowledgement>,
+    acknowledgements: BTreeMap<PublicKey, Acknowledgement>,
     /// The newest verified record that a node reported and the store lacks.
-    learned: Option<SignedRecord>,
+    learned_record: Option<SignedRecord>,
 }
 
-impl Answers {
+impl CollectedAnswers {
     /// Checks a node's answer and keeps its valid parts. Returns the faults, for the log. The
     /// caller must have verified that `key` signed the request.
-    pub(super) fn take(
+    pub(super) fn on_answer(
         &mut self,
-        epochs: &Epochs<'_>,
+        epochs: &KnownEpochs<'_>,
         key: PublicKey,
         answer: RecoveryAnswer,
         refusal: Option<Notice>,
@@ -135,31 +135,31 @@ impl Answers {
             .any(|member| member.public_key == key);
 
         if let Some(acknowledgement) = answer.acknowledgement {
-            let has_room =
-                self.acknowledged.contains_key(&key) || self.acknowledged.len() < MAX_ANSWERING;
+            let has_room = self.acknowledgements.contains_key(&key)
+                || self.acknowledgements.len() < MAX_ANSWERING_NODES;
             if acknowledgement.member == key && has_room {
-                self.acknowledged.insert(key, acknowledgement);
+                self.acknowledgements.insert(key, acknowledgement);
             } else {
                 faults.push(AnswerFault::ForeignAcknowledgement);
             }
         }
 
-        if !self.said.contains_key(&key) && self.said.len() >= MAX_ANSWERING {
+        if !self.by_node.contains_key(&key) && self.by_node.len() >= MAX_ANSWERING_NODES {
             return faults;
         }
 
         // These small fields are kept for learners too. When a learner gets a seat, the registry
         // must already know that it has accepted this start.
-        let node = self.said.entry(key).or_default();
-        node.met = answer.newest_registry_start.or(node.met);
-        node.generation = node.generation.max(answer.generation);
-        node.promised = node.promised.max(answer.promised);
-        node.sealed = node.sealed.max(answer.sealed);
-        node.unverified = node.unverified.max(unverified_epoch);
-        node.of_other_owners = node.of_other_owners.max(epoch_of_unknown_owners);
+        let node = self.by_node.entry(key).or_default();
+        node.accepted_start = answer.newest_registry_start.or(node.accepted_start);
+        node.authority_generation = node.authority_generation.max(answer.generation);
+        node.promised_ballot = node.promised_ballot.max(answer.promised);
+        node.sealed_epoch = node.sealed_epoch.max(answer.sealed);
+        node.unverified_epoch = node.unverified_epoch.max(unverified_epoch);
+        node.epoch_of_unknown_owners = node.epoch_of_unknown_owners.max(epoch_of_unknown_owners);
         node.refusal = refusal;
         if let Some(staged) = &answer.staged {
-            node.staged_number = Some(staged.draft.number);
+            node.staged_epoch = Some(staged.draft.number);
         }
 
         // Drafts, previews and statements are kept only for validators.
@@ -167,15 +167,16 @@ impl Answers {
             return faults;
         }
         if let Some(staged) = answer.staged {
-            node.staged = Some(staged);
+            node.staged_draft = Some(staged);
         }
 
         let mut locked_record = answer.locked;
         if let Some(preview) = answer.seal_preview {
             match check_statement(epochs, &preview.statement, key) {
                 Ok(()) => {
-                    node.position = Some(epochs.position(&preview.statement, locked_record.take()));
-                    node.survey = Some((now, *preview));
+                    node.stated_position =
+                        Some(epochs.stated_position(&preview.statement, locked_record.take()));
+                    node.seal_preview = Some((now, *preview));
                 }
                 Err(fault) => faults.push(fault),
             }
@@ -188,8 +189,9 @@ impl Answers {
                 .and_then(|()| check_statement(epochs, &signed.statement, key));
             match validity {
                 Ok(()) => {
-                    node.position = Some(epochs.position(&signed.statement, locked_record));
-                    self.unsaved.insert(key, *signed);
+                    node.stated_position =
+                        Some(epochs.stated_position(&signed.statement, locked_record));
+                    self.unsaved_statements.insert(key, *signed);
                 }
                 Err(fault) => faults.push(fault),
             }
@@ -199,28 +201,28 @@ impl Answers {
 
     /// Returns the records that may be about to enter the store: those in the blocks on which
     /// validators are locked, and the verified record that a node reported.
-    fn unstored_records(&self, epochs: &Epochs<'_>) -> impl Iterator<Item = &SignedRecord> {
+    fn unstored_records(&self, epochs: &KnownEpochs<'_>) -> impl Iterator<Item = &SignedRecord> {
         let locked_records = epochs
-            .governing()
+            .set_in_force()
             .into_iter()
             .flat_map(ValidatorSet::members)
-            .filter_map(|member| self.of(&member.public_key)?.position.as_ref())
-            .filter_map(|position| position.locked.as_deref());
-        locked_records.chain(&self.learned)
+            .filter_map(|member| self.of(&member.public_key)?.stated_position.as_ref())
+            .filter_map(|position| position.locked_record.as_deref());
+        locked_records.chain(&self.learned_record)
     }
 
     /// Forgets the answers of all nodes for which `keep` returns false.
     pub(super) fn retain(&mut self, keep: impl Fn(&PublicKey) -> bool) {
-        self.said.retain(|key, _| keep(key));
-        self.unsaved.retain(|key, _| keep(key));
-        self.acknowledged.retain(|key, _| keep(key));
+        self.by_node.retain(|key, _| keep(key));
+        self.unsaved_statements.retain(|key, _| keep(key));
+        self.acknowledgements.retain(|key, _| keep(key));
     }
 
     /// Keeps a reported record if the store lacks it and can verify it. Returns the record's number
     /// if an authority has signed it, but the store cannot verify it.
     fn examine_record(
         &mut self,
-        epochs: &Epochs<'_>,
+        epochs: &KnownEpochs<'_>,
         signed: SignedRecord,
         faults: &mut Vec<AnswerFault>,
     ) -> Option<Epoch> {
@@ -235,54 +237,65 @@ impl Answers {
         if signer.is_none() {
             // The node is not at fault if unknown owners may have appointed the signer.
             if !may_have_unknown_owners(epochs, &signed) {
-                faults.push(AnswerFault::Authority { epoch: number });
+                faults.push(AnswerFault::UnknownAuthority { epoch: number });
             }
             return None;
         }
 
         let is_number_taken = epochs.sets.contains_key(&number);
-        if is_number_taken || !(epochs.proves(&signed) || mutant!(ReportBelieved)) {
+        if is_number_taken || !(epochs.is_proven_by_validators(&signed) || mutant!(ReportBelieved))
+        {
             return Some(number);
         }
 
         let is_newest = self
-            .learned
+            .learned_record
             .as_ref()
             .is_none_or(|earlier| earlier.record.number < number);
         if is_newest {
-            self.learned = Some(signed);
+            self.learned_record = Some(signed);
         }
         None
     }
 
     /// Returns the number of a record above the epoch in force that the node reports, and that the
     /// store cannot verify.
-    pub(super) fn unverified(&self, key: &PublicKey, in_force: Epoch) -> Option<Epoch> {
-        self.of(key)?.unverified.filter(|number| *number > in_force)
+    pub(super) fn unverified_epoch(&self, key: &PublicKey, in_force: Epoch) -> Option<Epoch> {
+        self.of(key)?
+            .unverified_epoch
+            .filter(|number| *number > in_force)
     }
 
     /// Returns the planned record in the block that a recovery with these validators would adopt.
-    pub(super) fn locked<'k>(
+    pub(super) fn locked_record<'k>(
         &self,
         validators: impl Iterator<Item = &'k PublicKey>,
     ) -> Option<&SignedRecord> {
         // Among validators with the same head and lock, prefer one that has sent the record.
         let highest_position = validators
-            .filter_map(|key| self.of(key)?.position.as_ref())
-            .max_by_key(|position| (position.rank, position.locked.is_some()))?;
-        highest_position.locked.as_deref()
+            .filter_map(|key| self.of(key)?.stated_position.as_ref())
+            .max_by_key(|position| {
+                (
+                    position.head_and_lock_round,
+                    position.locked_record.is_some(),
+                )
+            })?;
+        highest_position.locked_record.as_deref()
     }
 
     /// Removes the verified record that a node reported, and returns it if the store still has no
     /// record with its number.
-    pub(super) fn learned(&mut self, epochs: &Epochs<'_>) -> Option<SignedRecord> {
-        let signed = self.learned.take()?;
+    pub(super) fn take_learned_record(&mut self, epochs: &KnownEpochs<'_>) -> Option<SignedRecord> {
+        let signed = self.learned_record.take()?;
         (!epochs.sets.contains_key(&signed.record.number)).then_some(signed)
     }
 
     /// Removes and returns the next statement that must be stored. Drops those already stored.
-    pub(super) fn unsaved(&mut self, durable: &DurableRecoveryState) -> Option<SignedStatement> {
-        while let Some((key, signed)) = self.unsaved.pop_first() {
+    pub(super) fn take_unsaved_statement(
+        &mut self,
+        durable: &DurableRecoveryState,
+    ) -> Option<SignedStatement> {
+        while let Some((key, signed)) = self.unsaved_statements.pop_first() {
             if durable.statements.get(&key) != Some(&signed) {
                 return Some(signed);
             }
@@ -291,13 +304,13 @@ impl Answers {
     }
 
     /// Returns what a node has answered.
-    pub(super) fn of(&self, key: &PublicKey) -> Option<&Said> {
-        self.said.get(key)
+    pub(super) fn of(&self, key: &PublicKey) -> Option<&AnswersOfNode> {
+        self.by_node.get(key)
     }
 
     /// Returns a node's last acknowledgement, which is not verified yet.
     pub(super) fn acknowledgement(&self, key: &PublicKey) -> Option<&Acknowledgement> {
-        self.acknowledged.get(key)
+        self.acknowledgements.get(key)
     }
 
     /// Returns whether a node has sealed `epoch`, by its answers or by its stored statement.
@@ -307,60 +320,67 @@ impl Answers {
         key: &PublicKey,
         epoch: Epoch,
     ) -> bool {
-        let answered_seal = self.of(key).and_then(|node| node.sealed);
+        let answered_seal = self.of(key).and_then(|node| node.sealed_epoch);
         let stored_statement = durable.statements.get(key);
         let stored_seal = stored_statement.map(|signed| signed.statement.sealed);
         answered_seal >= Some(epoch) || stored_seal >= Some(epoch)
     }
 
     /// Returns the members of `set` that have accepted `start`.
-    pub(super) fn met(&self, set: &ValidatorSet, start: RegistryStart) -> BTreeSet<PublicKey> {
+    pub(super) fn members_accepting(
+        &self,
+        set: &ValidatorSet,
+        start: RegistryStart,
+    ) -> BTreeSet<PublicKey> {
         set.members()
             .iter()
             .map(|member| member.public_key)
-            .filter(|key| self.of(key).is_some_and(|node| node.met == Some(start)))
+            .filter(|key| {
+                self.of(key)
+                    .is_some_and(|node| node.accepted_start == Some(start))
+            })
             .collect()
     }
 
     /// Returns a member of `set` that has answered a ballot unknown to the store, and that ballot.
-    pub(super) fn foreign_ballot(
+    pub(super) fn unknown_ballot(
         &self,
         durable: &DurableRecoveryState,
         set: &ValidatorSet,
     ) -> Option<(NodeId, Ballot)> {
         set.members().iter().find_map(|member| {
-            let ballot = self.of(&member.public_key)?.promised?;
-            (!durable.ledger.knows(&ballot)).then(|| (member.node_id.clone(), ballot))
+            let ballot = self.of(&member.public_key)?.promised_ballot?;
+            (!durable.ballot_state.knows(&ballot)).then(|| (member.node_id.clone(), ballot))
         })
     }
 
     /// Returns the members of `set` that refuse this registry because they have accepted a start
     /// that the store does not list, each with that start.
-    pub(super) fn refusing<'a>(
+    pub(super) fn refusing_members<'a>(
         &'a self,
         durable: &'a DurableRecoveryState,
         set: &'a ValidatorSet,
     ) -> impl Iterator<Item = (&'a NodeId, RegistryStart)> {
         set.members().iter().filter_map(|member| {
-            let accepted_start = self.of(&member.public_key)?.met?;
+            let accepted_start = self.of(&member.public_key)?.accepted_start?;
             (!durable.starts.contains(&accepted_start)).then_some((&member.node_id, accepted_start))
         })
     }
 
     /// Returns the starts that validators have accepted and the ballots that they have answered.
     /// The starts include those of the ballots.
-    pub(super) fn heard_of(
+    pub(super) fn reported_starts_and_ballots(
         &self,
-        epochs: &Epochs<'_>,
+        epochs: &KnownEpochs<'_>,
     ) -> (BTreeSet<RegistryStart>, BTreeSet<Ballot>) {
         let mut starts = BTreeSet::new();
         let mut ballots = BTreeSet::new();
-        for (key, node) in &self.said {
+        for (key, node) in &self.by_node {
             if !is_in_any_set(epochs, key) {
                 continue;
             }
-            starts.extend(node.met);
-            if let Some(ballot) = node.promised {
+            starts.extend(node.accepted_start);
+            if let Some(ballot) = node.promised_ballot {
                 starts.insert(ballot.start);
                 ballots.insert(ballot);
             }
@@ -370,16 +390,16 @@ impl Answers {
 
     /// Finds the valid draft with the highest base among those that the selected nodes have staged.
     /// Returns its handover, if that adopts a locked block.
-    pub(super) fn staged_block(
+    pub(super) fn handover_of_staged_block(
         &self,
         is_selected: impl Fn(&PublicKey) -> bool,
         is_valid: impl Fn(&EpochRecord) -> bool,
     ) -> Option<&Handover> {
         let highest = self
-            .said
+            .by_node
             .iter()
             .filter(|(key, _)| is_selected(key))
-            .filter_map(|(_, node)| node.staged.as_ref())
+            .filter_map(|(_, node)| node.staged_draft.as_ref())
             .filter(|staged| is_valid(&staged.draft))
             .max_by_key(|staged| (staged.draft.base_height, staged.ballot))?;
 
@@ -388,39 +408,41 @@ impl Answers {
     }
 
     /// Returns the valid draft that a validator has staged under the highest ballot.
-    pub(super) fn highest_staged(
+    pub(super) fn newest_staged_draft(
         &self,
         is_valid: impl Fn(&EpochRecord) -> bool,
     ) -> Option<&StagedDraft> {
-        self.said
+        self.by_node
             .values()
-            .filter_map(|node| node.staged.as_ref())
+            .filter_map(|node| node.staged_draft.as_ref())
             .filter(|staged| is_valid(&staged.draft))
             .max_by_key(|staged| staged.ballot)
     }
 }
 
-fn is_in_store(epochs: &Epochs<'_>, signed: &SignedRecord) -> bool {
-    epochs.set_of(signed.record.hash(&epochs.chain)).is_some()
+fn is_in_store(epochs: &KnownEpochs<'_>, signed: &SignedRecord) -> bool {
+    epochs
+        .set_of_record(signed.record.hash(&epochs.chain))
+        .is_some()
 }
 
 /// Returns whether the store lacks this record, and may not know the owners who appointed its
 /// signer.
-fn may_have_unknown_owners(epochs: &Epochs<'_>, signed: &SignedRecord) -> bool {
+fn may_have_unknown_owners(epochs: &KnownEpochs<'_>, signed: &SignedRecord) -> bool {
     !is_in_store(epochs, signed)
         && epochs
-            .governing()
+            .set_in_force()
             .is_some_and(|set| set.ownership().is_some() && signed.may_have_other_owners(set))
 }
 
 /// Returns whether any record in the store names this key as a validator.
-fn is_in_any_set(epochs: &Epochs<'_>, key: &PublicKey) -> bool {
+fn is_in_any_set(epochs: &KnownEpochs<'_>, key: &PublicKey) -> bool {
     epochs.sets.values().rev().any(|set| set.contains(key))
 }
 
 /// Checks the content of a statement or a preview that `sender` has sent.
 fn check_statement(
-    epochs: &Epochs<'_>,
+    epochs: &KnownEpochs<'_>,
     statement: &Statement,
     sender: PublicKey,
 ) -> Result<(), AnswerFault> {
@@ -428,15 +450,15 @@ fn check_statement(
         return Err(AnswerFault::ForeignStatement);
     }
     if !leaves_room_for_recovery(statement.sealed, epochs.in_force) {
-        return Err(AnswerFault::SealJump);
+        return Err(AnswerFault::SealTooFarAhead);
     }
 
     // Only the genesis block, and the base of a recovery in the store, are final without a
     // certificate.
     let head = (statement.head, statement.head_hash);
     let is_genesis = statement.head == epochs.origin.height();
-    if statement.certificate.is_none() && !is_genesis && !epochs.bases.contains(&head) {
-        return Err(AnswerFault::NotFinal);
+    if statement.certificate.is_none() && !is_genesis && !epochs.recovery_bases.contains(&head) {
+        return Err(AnswerFault::HeadNotFinal);
     }
 
     Ok(statement.check(&epochs.chain, epochs.sets)?)

@@ -11,31 +11,32 @@ use axolotl_common::{
 };
 
 use super::{
-    ASK_AGAIN, ASK_SOON, ClusterView, RecoveryStep, RecoveryWrite, SURVEY_LIFETIME,
-    draft::{self, Reached},
-    machine::{Asked, Recovery},
-    report::Summary,
+    ClusterView, DIRECTIVE_RETRY_INTERVAL, RecoveryStep, RecoveryWrite, SEAL_PREVIEW_TTL,
+    VETO_POLL_INTERVAL,
+    draft::{self, ReachableKeys},
+    machine::{Recovery, SentDirective},
+    report::RecoverySummary,
 };
 use crate::{
     Now,
     types::{
-        milestone::{Milestone, Opening},
+        milestone::{BallotReason, RecoveryMilestone},
         recovery_state::{BallotState, RecoveryIntent},
     },
 };
 
 impl Recovery {
     /// Returns the reachable members of the epochs to be sealed, and the steady ones among them.
-    pub(super) fn targets(
+    pub(super) fn reachable_and_steady_members(
         &self,
         cluster: &ClusterView<'_>,
         intent: &RecoveryIntent,
         now: Now,
-    ) -> (Reached, Reached) {
-        let reachable: Reached = Self::concerned(cluster, intent)
+    ) -> (ReachableKeys, ReachableKeys) {
+        let reachable: ReachableKeys = Self::sets_to_seal(cluster, intent)
             .flat_map(ValidatorSet::members)
             .map(|member| member.public_key)
-            .filter(|key| self.reach.contains_key(key))
+            .filter(|key| self.reachable_nodes.contains_key(key))
             .collect();
         let steady = reachable
             .iter()
@@ -47,28 +48,31 @@ impl Recovery {
 
     /// Returns whether a node has been reachable without a break for the hold-down time.
     pub(super) fn is_steady(&self, key: &PublicKey, now: Now) -> bool {
-        self.reach
+        self.reachable_nodes
             .get(key)
-            .is_some_and(|(_, since)| now.saturating_sub(*since) >= self.timings.hold_down)
+            .is_some_and(|(_, since)| now.saturating_sub(*since) >= self.timings.min_reachable_time)
     }
 
     /// Addresses `directive` to each of `keys`, and records it as sent. Skips the nodes that were
     /// sent a directive of the same `kind` within `retry_interval`.
-    pub(super) fn ask<'k>(
+    pub(super) fn due_directives<'k>(
         &mut self,
         keys: impl Iterator<Item = &'k PublicKey>,
-        kind: Asked,
+        kind: SentDirective,
         retry_interval: Now,
         now: Now,
         directive: &Directive,
     ) -> Vec<(PublicKey, Directive)> {
         let mut directives = Vec::new();
         for key in keys {
-            let was_just_sent = self.asked.get(key).is_some_and(|(last_kind, sent_at)| {
-                *last_kind == kind && now.saturating_sub(*sent_at) < retry_interval
-            });
+            let was_just_sent =
+                self.last_directives
+                    .get(key)
+                    .is_some_and(|(last_kind, sent_at)| {
+                        *last_kind == kind && now.saturating_sub(*sent_at) < retry_interval
+                    });
             if !was_just_sent {
-                self.asked.insert(*key, (kind, now));
+                self.last_directives.insert(*key, (kind, now));
                 directives.push((*key, directive.clone()));
             }
         }
@@ -76,16 +80,16 @@ impl Recovery {
     }
 
     /// Returns the step that sends `directives`, or waits if there are none.
-    pub(super) fn send(directives: Vec<(PublicKey, Directive)>) -> RecoveryStep {
+    pub(super) fn send_or_wait(directives: Vec<(PublicKey, Directive)>) -> RecoveryStep {
         if directives.is_empty() {
-            RecoveryStep::Rest
+            RecoveryStep::Wait
         } else {
             RecoveryStep::Send(directives)
         }
     }
 
     /// Returns the next step of an open recovery whose ballot belongs to this start.
-    pub(super) fn attempt(
+    pub(super) fn advance_attempt(
         &mut self,
         cluster: &ClusterView<'_>,
         intent: RecoveryIntent,
@@ -93,21 +97,21 @@ impl Recovery {
         now: Now,
     ) -> RecoveryStep {
         // A ballot that this store does not know means that another registry has run a recovery.
-        if let Some((node, ballot)) = self.answers.foreign_ballot(&self.memory, set) {
-            self.show_stranger(cluster, &Summary::UnknownBallot { node, ballot });
-            return RecoveryStep::Rest;
+        if let Some((node, ballot)) = self.answers.unknown_ballot(&self.durable, set) {
+            self.show_doubtful_store(cluster, &RecoverySummary::UnknownBallot { node, ballot });
+            return RecoveryStep::Wait;
         }
         if let Some(step) = self.extend_to_planned(cluster, intent) {
             return step;
         }
 
-        if !intent.sealing {
+        if !intent.has_ordered_seal {
             return self.dry_run(cluster, intent, set, now);
         }
         if let Some(step) = self.handle_returning_quorum(cluster, intent, set, now) {
             return step;
         }
-        self.seal(cluster, intent, now)
+        self.advance_sealing(cluster, intent, now)
     }
 
     /// Opens a ballot that also seals the newest planned epoch, unless `intent` already covers it.
@@ -116,13 +120,17 @@ impl Recovery {
         cluster: &ClusterView<'_>,
         intent: RecoveryIntent,
     ) -> Option<RecoveryStep> {
-        let epoch = cluster.epochs.planned?;
+        let epoch = cluster.epochs.newest_planned?;
         if epoch <= intent.epoch {
             return None;
         }
 
         let extended = RecoveryIntent { epoch, ..intent };
-        Some(self.open(extended, self.start()?, Opening::RecordInFlight))
+        Some(self.open_ballot(
+            extended,
+            self.current_start()?,
+            BallotReason::RecordInFlight,
+        ))
     }
 
     /// Returns the statements that steady members have recently previewed under the intent's
@@ -130,16 +138,16 @@ impl Recovery {
     fn previewed_statements(
         &self,
         intent: &RecoveryIntent,
-        steady: &Reached,
+        steady: &ReachableKeys,
         now: Now,
     ) -> Vec<&Statement> {
         let usable_preview = |key: &PublicKey| {
             let answers = self.answers.of(key)?;
-            let (received_at, preview) = answers.survey.as_ref()?;
+            let (received_at, preview) = answers.seal_preview.as_ref()?;
 
             let is_current = preview.statement.ballot == intent.ballot
-                && now.saturating_sub(*received_at) < SURVEY_LIFETIME;
-            let is_already_sealed = answers.sealed >= Some(intent.epoch);
+                && now.saturating_sub(*received_at) < SEAL_PREVIEW_TTL;
+            let is_already_sealed = answers.sealed_epoch >= Some(intent.epoch);
             let would_seal = preview.veto.is_none() || is_already_sealed;
             (is_current && would_seal).then_some(&preview.statement)
         };
@@ -155,20 +163,20 @@ impl Recovery {
         set: &ValidatorSet,
         now: Now,
     ) -> RecoveryStep {
-        sim_assert!(!intent.sealing, "the sealing has not started");
+        sim_assert!(!intent.has_ordered_seal, "the sealing has not started");
 
-        let ballots = &self.memory.ledger;
-        if !intent.forced && self.alive(cluster, set) >= set.quorum() {
-            self.lost_since = None;
+        let ballots = &self.durable.ballot_state;
+        if !intent.forced && self.count_live_unsealed(cluster, set) >= set.quorum() {
+            self.quorum_lost_since = None;
             return RecoveryStep::Write {
-                change: RecoveryWrite::Ledger(ballots.closed()),
-                milestone: Milestone::QuorumReturned,
+                change: RecoveryWrite::Ballots(ballots.without_intent()),
+                milestone: RecoveryMilestone::QuorumReturned,
             };
         }
 
         let start_sealing = |milestone| RecoveryStep::Write {
-            change: RecoveryWrite::Ledger(ballots.with(RecoveryIntent {
-                sealing: true,
+            change: RecoveryWrite::Ballots(ballots.with_intent(RecoveryIntent {
+                has_ordered_seal: true,
                 ..intent
             })),
             milestone,
@@ -176,19 +184,23 @@ impl Recovery {
 
         // If a member has sealed for an earlier attempt, the irreversible step has been taken.
         if self.has_sealed_member(set, cluster.epochs.in_force) {
-            return start_sealing(Milestone::SealFound);
+            return start_sealing(RecoveryMilestone::SealFound);
         }
 
-        let (reachable, steady) = self.targets(cluster, &intent, now);
+        let (reachable, steady) = self.reachable_and_steady_members(cluster, &intent, now);
         let dependable = self.dependable_nodes(&reachable, now);
         let statements = self.previewed_statements(&intent, &steady, now);
         let prospect = self
             .check_no_unknown_record(cluster, &intent)
-            .and_then(|()| draft::prospect(cluster, &intent, &statements, &dependable, None));
+            .and_then(|()| {
+                draft::check_feasibility(cluster, &intent, &statements, &dependable, None)
+            });
         match prospect {
-            Ok(prospect) => return start_sealing(Milestone::SealOrdered(prospect.arithmetic)),
+            Ok(prospect) => {
+                return start_sealing(RecoveryMilestone::SealOrdered(prospect.arithmetic));
+            }
             Err(blocker) => {
-                self.show_lack(cluster, &intent, set, RecoveryPhase::Surveying, blocker);
+                self.show_blocker(cluster, &intent, set, RecoveryPhase::Surveying, blocker);
             }
         }
 
@@ -196,13 +208,14 @@ impl Recovery {
         let has_vetoed = |key: &PublicKey| {
             self.answers
                 .of(key)
-                .and_then(|answers| answers.survey.as_ref())
+                .and_then(|answers| answers.seal_preview.as_ref())
                 .is_some_and(|(_, preview)| preview.veto.is_some())
         };
-        let retry_interval = if cluster.exits_proven && reachable.iter().any(has_vetoed) {
-            ASK_SOON
+        let retry_interval = if cluster.exits_prove_quorum_loss && reachable.iter().any(has_vetoed)
+        {
+            VETO_POLL_INTERVAL
         } else {
-            ASK_AGAIN
+            DIRECTIVE_RETRY_INTERVAL
         };
         self.request_previews(&intent, &reachable, retry_interval, now)
     }
@@ -211,7 +224,7 @@ impl Recovery {
     fn request_previews(
         &mut self,
         intent: &RecoveryIntent,
-        members: &Reached,
+        members: &ReachableKeys,
         retry_interval: Now,
         now: Now,
     ) -> RecoveryStep {
@@ -219,8 +232,14 @@ impl Recovery {
             ballot: intent.ballot,
             epoch: intent.epoch,
         };
-        let kind = Asked::SealPreview(intent.ballot);
-        Self::send(self.ask(members.iter(), kind, retry_interval, now, &directive))
+        let kind = SentDirective::SealPreview(intent.ballot);
+        Self::send_or_wait(self.due_directives(
+            members.iter(),
+            kind,
+            retry_interval,
+            now,
+            &directive,
+        ))
     }
 
     /// Returns whether any member of `set` is known to have sealed `epoch`.
@@ -228,13 +247,13 @@ impl Recovery {
         set.members()
             .iter()
             .map(|member| &member.public_key)
-            .any(|key| self.answers.is_sealed(&self.memory, key, epoch))
+            .any(|key| self.answers.is_sealed(&self.durable, key, epoch))
     }
 
     /// Returns the nodes that the dry run may rely on: the steady ones among `members`, and all
     /// other reachable nodes, such as learners.
-    fn dependable_nodes(&self, members: &Reached, now: Now) -> Reached {
-        self.reach
+    fn dependable_nodes(&self, members: &ReachableKeys, now: Now) -> ReachableKeys {
+        self.reachable_nodes
             .keys()
             .copied()
             .filter(|key| !members.contains(key) || self.is_steady(key, now))
@@ -254,26 +273,28 @@ impl Recovery {
             return None;
         }
 
-        let quorum_seems_live = self.alive(cluster, set) >= set.quorum();
-        let is_counting_unsealed = intent.asking;
-        let start = self.start()?;
+        let quorum_seems_live = self.count_live_unsealed(cluster, set) >= set.quorum();
+        let is_counting_unsealed = intent.is_counting_unsealed;
+        let start = self.current_start()?;
         match (quorum_seems_live, is_counting_unsealed) {
             (false, false) => None,
             // The quorum is gone again, so the sealing resumes.
             (false, true) => Some(RecoveryStep::Write {
-                change: RecoveryWrite::Ledger(self.memory.ledger.with(RecoveryIntent {
-                    asking: false,
-                    ..intent
-                })),
-                milestone: Milestone::Continued,
+                change: RecoveryWrite::Ballots(self.durable.ballot_state.with_intent(
+                    RecoveryIntent {
+                        is_counting_unsealed: false,
+                        ..intent
+                    },
+                )),
+                milestone: RecoveryMilestone::Continued,
             }),
             // Count under a new ballot, which voids the seal directives that are still in flight.
             (true, false) => {
                 let counting = RecoveryIntent {
-                    asking: true,
+                    is_counting_unsealed: true,
                     ..intent
                 };
-                Some(self.open(counting, start, Opening::QuorumReturning))
+                Some(self.open_ballot(counting, start, BallotReason::QuorumReturning))
             }
             (true, true) => Some(self.count_unsealed_members(cluster, intent, set, now)),
         }
@@ -288,7 +309,7 @@ impl Recovery {
         set: &ValidatorSet,
         now: Now,
     ) -> RecoveryStep {
-        let (reachable, _) = self.targets(cluster, &intent, now);
+        let (reachable, _) = self.reachable_and_steady_members(cluster, &intent, now);
 
         // Only an answer under the current ballot counts. A node that has answered this ballot
         // rejects all lower ones, so a delayed directive can no longer make it seal.
@@ -296,9 +317,9 @@ impl Recovery {
             let has_answered_ballot = self
                 .answers
                 .of(key)
-                .and_then(|answers| answers.survey.as_ref())
+                .and_then(|answers| answers.seal_preview.as_ref())
                 .is_some_and(|(_, preview)| preview.statement.ballot == intent.ballot);
-            has_answered_ballot && !self.answers.is_sealed(&self.memory, key, set.epoch())
+            has_answered_ballot && !self.answers.is_sealed(&self.durable, key, set.epoch())
         };
         let unsealed = reachable
             .iter()
@@ -309,26 +330,26 @@ impl Recovery {
         if unsealed >= quorum {
             // The other members may have sealed. They need a higher epoch to vote again.
             let ballots = BallotState {
-                heal_above: Some(intent.epoch),
-                ..self.memory.ledger.closed()
+                abandoned_seal_epoch: Some(intent.epoch),
+                ..self.durable.ballot_state.without_intent()
             };
             return RecoveryStep::Write {
-                change: RecoveryWrite::Ledger(ballots),
-                milestone: Milestone::GivenUp { unsealed, quorum },
+                change: RecoveryWrite::Ballots(ballots),
+                milestone: RecoveryMilestone::GivenUp { unsealed, quorum },
             };
         }
 
-        let summary = Summary::CountingUnsealed {
+        let summary = RecoverySummary::CountingUnsealed {
             unsealed,
             validators: set.len(),
         };
-        self.show(cluster, RecoveryPhase::Surveying, &summary);
-        self.request_previews(&intent, &reachable, ASK_AGAIN, now)
+        self.set_status(cluster, RecoveryPhase::Surveying, &summary);
+        self.request_previews(&intent, &reachable, DIRECTIVE_RETRY_INTERVAL, now)
     }
 
     /// Returns the next step of a takeover. The answers of a quorum reveal whether the lost
     /// registry had started to seal. If it had, this one completes that recovery.
-    pub(super) fn take_over(
+    pub(super) fn advance_takeover(
         &mut self,
         cluster: &ClusterView<'_>,
         intent: RecoveryIntent,
@@ -338,9 +359,9 @@ impl Recovery {
     ) -> RecoveryStep {
         // The takeover stored every ballot that the members had reported by then. An unknown ballot
         // has appeared since, so the operator's decision does not cover it.
-        if let Some((node, ballot)) = self.answers.foreign_ballot(&self.memory, set) {
-            self.show_stranger(cluster, &Summary::UnknownBallot { node, ballot });
-            return RecoveryStep::Rest;
+        if let Some((node, ballot)) = self.answers.unknown_ballot(&self.durable, set) {
+            self.show_doubtful_store(cluster, &RecoverySummary::UnknownBallot { node, ballot });
+            return RecoveryStep::Wait;
         }
         if let Some(step) = self.extend_to_planned(cluster, intent) {
             return step;
@@ -348,48 +369,48 @@ impl Recovery {
 
         // Every start that continues the takeover must wait for a quorum of each set again. The
         // lost registry may have signed a staged draft, and only the nodes know that draft.
-        let set_without_quorum = Self::concerned(cluster, &intent)
-            .map(|set| (self.answers.met(set, start).len(), set))
+        let set_without_quorum = Self::sets_to_seal(cluster, &intent)
+            .map(|set| (self.answers.members_accepting(set, start).len(), set))
             .find(|(accepting_members, set)| *accepting_members < set.quorum());
         if let Some((accepting_members, awaited_set)) = set_without_quorum
             && !intent.forced
         {
-            let summary = Summary::TakingOver {
+            let summary = RecoverySummary::TakingOver {
                 epoch: awaited_set.epoch(),
                 met: accepting_members,
                 validators: awaited_set.len(),
                 needed: awaited_set.quorum(),
             };
-            self.show(cluster, RecoveryPhase::Waiting, &summary);
-            return RecoveryStep::Rest;
+            self.set_status(cluster, RecoveryPhase::Waiting, &summary);
+            return RecoveryStep::Wait;
         }
 
         // If no member has sealed, there is no recovery to complete, and the takeover ends here.
-        if !intent.sealing {
+        if !intent.has_ordered_seal {
             let sealed = self.has_sealed_member(set, cluster.epochs.in_force);
             let ballots = if sealed {
-                self.memory.ledger.with(RecoveryIntent {
-                    sealing: true,
+                self.durable.ballot_state.with_intent(RecoveryIntent {
+                    has_ordered_seal: true,
                     ..intent
                 })
             } else {
-                self.memory.ledger.closed()
+                self.durable.ballot_state.without_intent()
             };
             return RecoveryStep::Write {
-                change: RecoveryWrite::Ledger(ballots),
-                milestone: Milestone::TakenOver { sealed },
+                change: RecoveryWrite::Ballots(ballots),
+                milestone: RecoveryMilestone::TakenOver { sealed },
             };
         }
 
         if let Some(step) = self.handle_returning_quorum(cluster, intent, set, now) {
             return step;
         }
-        self.seal(cluster, intent, now)
+        self.advance_sealing(cluster, intent, now)
     }
 
     /// Returns the sets that `intent` seals: the one in force, and the planned ones up to the
     /// intent's epoch. The members of any of them may have voted, or staged a draft.
-    pub(super) fn concerned<'s>(
+    pub(super) fn sets_to_seal<'s>(
         cluster: &ClusterView<'s>,
         intent: &RecoveryIntent,
     ) -> impl Iterator<Item = &'s ValidatorSet> + use<'s> {
@@ -397,7 +418,7 @@ impl Recovery {
         let in_force = cluster.epochs.in_force;
 
         let planned_range = if intent.epoch > in_force {
-            let oldest_planned = cluster.epochs.first_planned.unwrap_or(intent.epoch);
+            let oldest_planned = cluster.epochs.oldest_planned.unwrap_or(intent.epoch);
             Some(sets.range(oldest_planned.min(intent.epoch)..=intent.epoch))
         } else {
             None

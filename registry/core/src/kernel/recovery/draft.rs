@@ -17,26 +17,26 @@ use axolotl_common::{
     },
 };
 
-use super::{ClusterView, NodeView, report::Lack};
+use super::{ClusterView, NodeView, report::RecoveryBlocker};
 use crate::{
     mutant,
-    types::{milestone::Arithmetic, recovery_state::RecoveryIntent},
+    types::{milestone::RecoveryArithmetic, recovery_state::RecoveryIntent},
 };
 
 /// The keys of nodes that a directive can reach.
-pub(super) type Reached = BTreeSet<PublicKey>;
+pub(super) type ReachableKeys = BTreeSet<PublicKey>;
 
 /// A recovery that could be completed with the available statements and nodes.
 #[derive(Clone, Debug)]
-pub(super) struct Prospect {
+pub(super) struct FeasibleRecovery {
     /// What follows from the statements: where the chain continues, and how safe that is.
-    pub(super) finding: RecoveryAssessment,
+    pub(super) assessment: RecoveryAssessment,
     /// Authors of the statements that were assessed.
-    pub(super) authors: BTreeSet<PublicKey>,
+    pub(super) statement_authors: BTreeSet<PublicKey>,
     /// The new validators, in the order of the record.
-    pub(super) members: Vec<Member>,
+    pub(super) new_members: Vec<Member>,
     /// The counts that justify the recovery, for the event that reports it.
-    pub(super) arithmetic: Arithmetic,
+    pub(super) arithmetic: RecoveryArithmetic,
 }
 
 /// The validators that a recovery chooses for the new epoch.
@@ -52,21 +52,21 @@ pub(super) struct ReplacementSet {
 /// Returns how many lying survivors the recovery must tolerate. That follows from `RECOVERY_TRUST`,
 /// unless an operator has waived the requirement.
 fn required_margin(cluster: &ClusterView<'_>, intent: &RecoveryIntent, set: &ValidatorSet) -> i64 {
-    if intent.consent || intent.forced {
+    if intent.trusts_survivors || intent.forced {
         return i64::MIN;
     }
-    i64::try_from(cluster.trust.tolerated_liars(set.rule(), set.len())).unwrap_or(i64::MAX)
+    i64::try_from(cluster.fault_model.tolerated_liars(set.rule(), set.len())).unwrap_or(i64::MAX)
 }
 
 /// Checks whether a recovery could be completed with these statements, at most one per author.
 /// `staged_block` is a block that a reachable node has staged, and can therefore serve.
-pub(super) fn prospect(
+pub(super) fn check_feasibility(
     cluster: &ClusterView<'_>,
     intent: &RecoveryIntent,
     statements: &[&Statement],
-    reachable: &Reached,
+    reachable: &ReachableKeys,
     staged_block: Option<Hash>,
-) -> Result<Prospect, Lack> {
+) -> Result<FeasibleRecovery, RecoveryBlocker> {
     let (assessment, used_statements) =
         assess_servable_statements(cluster, intent, statements, reachable, staged_block)?;
 
@@ -76,7 +76,7 @@ pub(super) fn prospect(
         .get(&old_epoch)
         .ok_or(RecoveryObstacle::UnknownEpoch(old_epoch))?;
     if old_epoch > intent.epoch {
-        return Err(Lack::EpochUnsealed { epoch: old_epoch });
+        return Err(RecoveryBlocker::EpochUnsealed { epoch: old_epoch });
     }
     check_base(cluster, intent, old_epoch, assessment.base())?;
 
@@ -84,7 +84,7 @@ pub(super) fn prospect(
     let survivors = assessment.survivors.len();
     let needed_margin = required_margin(cluster, intent, governing_set);
     if assessment.margin < needed_margin {
-        return Err(Lack::Margin {
+        return Err(RecoveryBlocker::Margin {
             survivors,
             validators: governing_set.len(),
             margin: assessment.margin,
@@ -115,26 +115,26 @@ pub(super) fn prospect(
     } else {
         min_survivors(old_set)
     };
-    let new_set = successors(cluster, old_set, &sealed, reachable, needed_survivors)?;
+    let new_set = choose_new_validators(cluster, old_set, &sealed, reachable, needed_survivors)?;
 
-    let arithmetic = Arithmetic {
+    let arithmetic = RecoveryArithmetic {
         epoch: assessment.governing_epoch,
         validators: governing_set.len(),
         quorum: governing_set.quorum(),
         survivors,
-        shared: safety_margin(survivors, governing_set) + 1,
+        min_quorum_overlap: safety_margin(survivors, governing_set) + 1,
         margin: assessment.margin,
         new_validators: new_set.members.len(),
         new_voting: new_set.ready_to_vote,
         new_quorum: old_set.rule().quorum(new_set.members.len()),
     };
-    Ok(Prospect {
-        authors: used_statements
+    Ok(FeasibleRecovery {
+        statement_authors: used_statements
             .iter()
             .map(|statement| statement.author)
             .collect(),
-        finding: assessment,
-        members: new_set.members,
+        assessment,
+        new_members: new_set.members,
         arithmetic,
     })
 }
@@ -147,7 +147,7 @@ pub(super) fn check_base(
     intent: &RecoveryIntent,
     epoch: Epoch,
     (base_height, base_hash): (Height, Hash),
-) -> Result<(), Lack> {
+) -> Result<(), RecoveryBlocker> {
     let Some(frontier) = cluster.frontier else {
         return Ok(());
     };
@@ -162,7 +162,7 @@ pub(super) fn check_base(
         ..frontier
     };
     if frontier.compare(&base) != FrontierGap::None {
-        return Err(Lack::FinalBlocks {
+        return Err(RecoveryBlocker::FinalBlocks {
             certified: frontier.height,
             base: base_height,
         });
@@ -172,16 +172,16 @@ pub(super) fn check_base(
 
 /// Chooses the new validators. Fails unless a quorum of them can vote at once, and at least
 /// `needed_survivors` sealed members of the old set are reachable to acknowledge the draft.
-pub(super) fn successors(
+pub(super) fn choose_new_validators(
     cluster: &ClusterView<'_>,
     old_set: &ValidatorSet,
     sealed: &BTreeSet<PublicKey>,
-    reachable: &Reached,
+    reachable: &ReachableKeys,
     needed_survivors: usize,
-) -> Result<ReplacementSet, Lack> {
+) -> Result<ReplacementSet, RecoveryBlocker> {
     let new_set = fill_seats(cluster, old_set, sealed, reachable)?;
     if new_set.reachable_survivors < needed_survivors {
-        return Err(Lack::Acknowledgements {
+        return Err(RecoveryBlocker::Acknowledgements {
             reachable: new_set.reachable_survivors,
             needed: needed_survivors,
         });
@@ -189,7 +189,7 @@ pub(super) fn successors(
 
     let quorum = old_set.rule().quorum(new_set.members.len());
     if new_set.ready_to_vote < quorum {
-        return Err(Lack::Voting {
+        return Err(RecoveryBlocker::Voting {
             voting: new_set.ready_to_vote,
             validators: new_set.members.len(),
             quorum,
@@ -207,9 +207,9 @@ fn assess_servable_statements<'s>(
     cluster: &ClusterView<'_>,
     intent: &RecoveryIntent,
     statements: &[&'s Statement],
-    reachable: &Reached,
+    reachable: &ReachableKeys,
     staged_block: Option<Hash>,
-) -> Result<(RecoveryAssessment, Vec<&'s Statement>), Lack> {
+) -> Result<(RecoveryAssessment, Vec<&'s Statement>), RecoveryBlocker> {
     let mut used = statements.to_vec();
     loop {
         let outcome = if intent.forced {
@@ -271,13 +271,14 @@ fn fill_seats(
     cluster: &ClusterView<'_>,
     old_set: &ValidatorSet,
     sealed: &BTreeSet<PublicKey>,
-    reachable: &Reached,
-) -> Result<ReplacementSet, Lack> {
-    let is_ready = |node: &NodeView| node.level && reachable.contains(&node.member.public_key);
+    reachable: &ReachableKeys,
+) -> Result<ReplacementSet, RecoveryBlocker> {
+    let is_ready =
+        |node: &NodeView| node.is_caught_up && reachable.contains(&node.member.public_key);
     let mut newcomers: Vec<&NodeView> = cluster
         .nodes
         .values()
-        .filter(|node| node.candidate && !old_set.contains(&node.member.public_key))
+        .filter(|node| node.is_candidate && !old_set.contains(&node.member.public_key))
         .collect();
     newcomers.sort_by_key(|node| (!is_ready(node), node.label().number(), node.label().clone()));
 
@@ -300,7 +301,7 @@ fn fill_seats(
     let free_seats = old_set.len() - reachable_survivors;
     let mut seats_for_unreachable = free_seats.saturating_sub(newcomers.len());
     if seats_for_unreachable > unreachable_survivors {
-        return Err(Lack::Replacements {
+        return Err(RecoveryBlocker::Replacements {
             missing: seats_for_unreachable - unreachable_survivors,
         });
     }
@@ -340,7 +341,7 @@ fn fill_owned_seats(
     old_set: &ValidatorSet,
     ownership: &Ownership,
     sealed: &BTreeSet<PublicKey>,
-    reachable: &Reached,
+    reachable: &ReachableKeys,
     mut spares: Vec<&NodeView>,
 ) -> ReplacementSet {
     // Leave out any spare with the label or the volume of a placeholder. It could make the draft
@@ -382,21 +383,21 @@ fn fill_owned_seats(
 }
 
 /// Builds the draft of the recovery's record, and checks it as every node will check it.
-pub(super) fn record(
+pub(super) fn build_record(
     cluster: &ClusterView<'_>,
     intent: &RecoveryIntent,
-    prospect: &Prospect,
+    prospect: &FeasibleRecovery,
     statements: &BTreeMap<PublicKey, SignedStatement>,
-) -> Result<EpochRecord, Lack> {
+) -> Result<EpochRecord, RecoveryBlocker> {
     let epochs = &cluster.epochs;
-    let old_epoch = prospect.finding.predecessor_epoch();
+    let old_epoch = prospect.assessment.predecessor_epoch();
     let old_set = epochs
         .sets
         .get(&old_epoch)
         .ok_or(RecoveryObstacle::UnknownEpoch(old_epoch))?;
     let used_statements: Vec<&SignedStatement> = statements
         .iter()
-        .filter(|(author, _)| prospect.authors.contains(author))
+        .filter(|(author, _)| prospect.statement_authors.contains(author))
         .map(|(_, signed)| signed)
         .collect();
 
@@ -406,33 +407,37 @@ pub(super) fn record(
         .iter()
         .map(|signed| signed.statement.sealed)
         .max();
-    let highest_used_number = epochs.newest().max(highest_seal.unwrap_or_default());
+    let highest_used_number = epochs
+        .highest_signed()
+        .max(highest_seal.unwrap_or_default());
 
     let kind = if intent.forced {
         RecordKind::Forced
     } else {
         RecordKind::Recovery
     };
-    let (base_height, base) = prospect.finding.base();
+    let (base_height, base) = prospect.assessment.base();
     let draft = EpochRecord {
         number: Epoch(highest_used_number.0 + 1),
         kind,
         succeeds: old_set.record_hash(),
-        members: prospect.members.clone(),
+        members: prospect.new_members.clone(),
         base_height,
         expiry_height: None,
         handover: Some(Box::new(Handover {
             ballot: intent.ballot,
             statements: used_statements.into_iter().cloned().collect(),
             base,
-            adopted: prospect.finding.adopted_lock.is_some(),
+            adopted: prospect.assessment.adopted_lock.is_some(),
         })),
-        ownership: cluster.endorsements.successor(old_set, &prospect.members),
+        ownership: cluster
+            .endorsements
+            .next_ownership(old_set, &prospect.new_members),
     };
 
     let bytes = draft.size();
     if bytes > MAX_DRAFT_BYTES {
-        return Err(Lack::RecordSize { bytes });
+        return Err(RecoveryBlocker::RecordSize { bytes });
     }
     check_draft(&epochs.chain, &draft, epochs.sets)?;
     Ok(draft)

@@ -10,19 +10,19 @@
 
 use axolotl_common::{ValidatorSet, recovery::Ballot, registry_api::RecoveryPhase};
 
-use super::{ClusterView, RecoveryStep, machine::Recovery, report::Summary};
+use super::{ClusterView, RecoveryStep, machine::Recovery, report::RecoverySummary};
 use crate::{mutant, types::recovery_state::DurableRecoveryState};
 
 /// What the lease says about the registry that acted last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Lease {
+pub(super) enum LeaseEvidence {
     /// No lease is needed, or this start has not held it yet.
     #[default]
     Absent,
     /// The lease names no ballot, because no registry has acted since it was created.
     Blank,
     /// The lease names this ballot. Attempt 0 stands for a start that has opened no ballot.
-    Names(Ballot),
+    NamesBallot(Ballot),
 }
 
 impl Recovery {
@@ -33,22 +33,22 @@ impl Recovery {
         validators: Option<&ValidatorSet>,
         ballot_in_lease: Option<Ballot>,
     ) -> Option<Ballot> {
-        self.lease = ballot_in_lease.map_or(Lease::Blank, Lease::Names);
+        self.lease = ballot_in_lease.map_or(LeaseEvidence::Blank, LeaseEvidence::NamesBallot);
 
-        let start = self.start()?;
-        if self.memory.ledger.provenance.is_unconfirmed() {
+        let start = self.current_start()?;
+        if self.durable.ballot_state.provenance.is_unconfirmed() {
             return None;
         }
 
         let is_newest_store = if ballot_in_lease.is_some() {
-            self.newer_store().is_none()
+            self.evidence_of_newer_store().is_none()
         } else {
             // A blank lease proves nothing, so the rule without a lease applies: this start must be
             // continuing a recovery, or have been accepted by a quorum.
-            self.is_open() || self.is_unmet(validators?, start).is_none()
+            self.is_open() || self.doubt_about_store(validators?, start).is_none()
         };
 
-        let next_ballot = self.memory.ledger.next(start);
+        let next_ballot = self.durable.ballot_state.next_ballot(start);
         let newest_own_ballot = Ballot {
             attempt: next_ballot.attempt - 1,
             ..next_ballot
@@ -67,43 +67,51 @@ impl Recovery {
         ballot_in_lease: Option<Ballot>,
         runs_all_validators: bool,
     ) -> Option<Ballot> {
-        self.lease_counts = runs_all_validators && !mutant!(LocalLeaseIgnored);
+        self.can_lease_prove_newest_store = runs_all_validators && !mutant!(LocalLeaseIgnored);
         let known_ballot = ballot_in_lease.filter(|ballot| self.store_knows(ballot));
         self.read_lease(validators, known_ballot)
     }
 
     /// Returns whether the store knows the start and the attempt of a ballot from the lease.
     fn store_knows(&self, ballot: &Ballot) -> bool {
-        let DurableRecoveryState { starts, ledger, .. } = &self.memory;
+        let DurableRecoveryState {
+            starts,
+            ballot_state: ledger,
+            ..
+        } = &self.durable;
         starts.contains(&ballot.start) && (ballot.attempt == 0 || ledger.knows(ballot))
     }
 
     /// Returns a reason to wait if the lease names a ballot that this store does not know. There is
     /// none during a takeover, because the operator has then decided that this store continues.
-    pub(super) fn newer_store(&self) -> Option<Summary> {
-        let Lease::Names(ballot) = self.lease else {
+    pub(super) fn evidence_of_newer_store(&self) -> Option<RecoverySummary> {
+        let LeaseEvidence::NamesBallot(ballot) = self.lease else {
             return None;
         };
 
-        let intent = self.memory.ledger.intent;
+        let intent = self.durable.ballot_state.intent;
         let is_taking_over = intent.is_some_and(|intent| intent.take_over);
         if self.store_knows(&ballot) || is_taking_over || mutant!(NewerStoreIgnored) {
             return None;
         }
-        Some(Summary::NewerStore { ballot })
+        Some(RecoverySummary::NewerStore { ballot })
     }
 
     /// Returns whether directives of `ballot` may be sent: the lease names it, or there is none.
-    pub(super) fn is_named(&self, ballot: Ballot) -> bool {
-        self.lease == Lease::Absent || self.lease == Lease::Names(ballot)
+    pub(super) fn lease_allows(&self, ballot: Ballot) -> bool {
+        self.lease == LeaseEvidence::Absent || self.lease == LeaseEvidence::NamesBallot(ballot)
     }
 
     /// Waits until the lease names the ballot of the open recovery.
     pub(super) fn await_lease(&mut self, cluster: &ClusterView<'_>) -> RecoveryStep {
-        match self.newer_store() {
-            Some(reason) => self.show_stranger(cluster, &reason),
-            None => self.show(cluster, RecoveryPhase::Surveying, &Summary::QuorumMissing),
+        match self.evidence_of_newer_store() {
+            Some(reason) => self.show_doubtful_store(cluster, &reason),
+            None => self.set_status(
+                cluster,
+                RecoveryPhase::Surveying,
+                &RecoverySummary::QuorumMissing,
+            ),
         }
-        RecoveryStep::Rest
+        RecoveryStep::Wait
     }
 }

@@ -41,8 +41,8 @@ mod machine;
 mod operator;
 mod report;
 mod reported;
-mod shown;
 mod staging;
+mod status;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -58,38 +58,38 @@ use axolotl_common::{
 };
 
 use crate::types::{
-    endorsements::Endorsements, milestone::Milestone, platform::Platform, reason::Fence,
+    endorsements::Endorsements, milestone::RecoveryMilestone, platform::Platform, reason::Fence,
     recovery_state::BallotState,
 };
 
 pub use self::{
     answers::AnswerFault,
     machine::Recovery,
-    operator::Granted,
-    report::{Advice, Lack, Objection, Summary},
+    operator::GrantedRecovery,
+    report::{NodeObjection, RecoveryAdvice, RecoveryBlocker, RecoverySummary},
 };
 
 /// Interval at which a directive to seal, or to preview a seal, is repeated.
-pub const ASK_AGAIN: Duration = Duration::from_secs(1);
+pub const DIRECTIVE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which the dry run is repeated while a node vetoes the seal, although the missing
 /// validators are proven to have exited. It is short, because such a veto is about to end.
-pub const ASK_SOON: Duration = Duration::from_millis(200);
+pub const VETO_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the recovery waits for a node's answer to a directive.
-pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the preview of a member's statement counts in the dry run.
-pub const SURVEY_LIFETIME: Duration = Duration::from_secs(5);
+pub const SEAL_PREVIEW_TTL: Duration = Duration::from_secs(5);
 /// A draft that gets no new acknowledgement for this long is given up, and a higher ballot opened.
-pub const STAGING_GRACE: Duration = Duration::from_secs(15);
+pub const STAGING_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the status shows a node's report of an undecided height, unless the block arrives.
-pub const REPORT_SHOWN: Duration = Duration::from_secs(30);
+pub const STALL_REPORT_TTL: Duration = Duration::from_secs(30);
 /// Interval at which this start is introduced again to a node that has not confirmed it.
-pub const MEET_AGAIN: Duration = Duration::from_secs(5);
+pub const REINTRODUCTION_INTERVAL: Duration = Duration::from_secs(5);
 /// Limit on the nodes whose answers are kept: all that can be registered, members or not.
-pub const MAX_ANSWERING: usize = crate::MAX_NODES_KNOWN;
+pub const MAX_ANSWERING_NODES: usize = crate::MAX_NODES_KNOWN;
 
 /// The epochs and records that the registry knows.
 #[derive(Clone, Copy, Debug)]
-pub struct Epochs<'a> {
+pub struct KnownEpochs<'a> {
     /// Identity of the chain.
     pub chain: ChainRef,
     /// Height of the genesis block.
@@ -97,22 +97,22 @@ pub struct Epochs<'a> {
     /// The validator set of every record that was ever signed.
     pub sets: &'a ValidatorSets,
     /// Height and hash of every block that a recovery or forced record in the store made final.
-    pub bases: &'a BTreeSet<(Height, Hash)>,
+    pub recovery_bases: &'a BTreeSet<(Height, Hash)>,
     /// The epoch in force.
     pub in_force: Epoch,
     /// The newest planned record that is signed and not in force.
-    pub planned: Option<Epoch>,
+    pub newest_planned: Option<Epoch>,
     /// The oldest planned record that a block may still carry.
-    pub first_planned: Option<Epoch>,
+    pub oldest_planned: Option<Epoch>,
     /// A recovery or forced record that is signed, and that no node reports to be in force yet.
-    pub signed: Option<Epoch>,
+    pub pending_recovery: Option<Epoch>,
     /// The keys that may sign records.
     pub authorities: &'a Authorities,
 }
 
-impl Epochs<'_> {
+impl KnownEpochs<'_> {
     /// Returns the highest number of any record that was ever signed.
-    pub fn newest(&self) -> Epoch {
+    pub fn highest_signed(&self) -> Epoch {
         self.sets
             .keys()
             .next_back()
@@ -122,15 +122,15 @@ impl Epochs<'_> {
 
     /// Returns whether nodes that have staged this draft will acknowledge no other one. That is the
     /// case for a recovery record if the owners chose the `byzantine` fault model.
-    pub fn binds(&self, draft: &EpochRecord) -> bool {
+    pub fn is_draft_binding(&self, draft: &EpochRecord) -> bool {
         draft.kind == RecordKind::Recovery
             && self
-                .governing()
+                .set_in_force()
                 .is_some_and(|set| is_staged_draft_binding(set, draft))
     }
 
     /// Returns the validators in force.
-    pub fn governing(&self) -> Option<&ValidatorSet> {
+    pub fn set_in_force(&self) -> Option<&ValidatorSet> {
         self.sets.get(&self.in_force)
     }
 }
@@ -141,17 +141,17 @@ pub struct NodeView {
     /// The node's label, key and volume, as a record would list them.
     pub member: Member,
     /// Number of the node's control stream; 0 when none is open.
-    pub stream: u64,
+    pub control_stream_id: u64,
     /// Whether the node reported within the heartbeat interval.
-    pub heard: bool,
+    pub has_recent_heartbeat: bool,
     /// Whether the node is expected to vote: it votes or is about to, or its peers reach it.
-    pub live: bool,
+    pub is_expected_to_vote: bool,
     /// Whether the node may become a validator, now or when it has caught up.
-    pub candidate: bool,
+    pub is_candidate: bool,
     /// Whether an operator decided that the node may not become a validator.
-    pub revoked: bool,
+    pub is_revoked: bool,
     /// Whether the node is a candidate that has caught up.
-    pub level: bool,
+    pub is_caught_up: bool,
     /// Height of the node's last block.
     pub height: Height,
 }
@@ -159,7 +159,7 @@ pub struct NodeView {
 impl NodeView {
     /// Returns whether a directive would reach the node, as far as the registry knows.
     pub fn is_reachable(&self) -> bool {
-        self.heard && self.stream != 0
+        self.has_recent_heartbeat && self.control_stream_id != 0
     }
 
     /// Returns the label of the node.
@@ -172,22 +172,22 @@ impl NodeView {
 #[derive(Clone, Debug)]
 pub struct ClusterView<'a> {
     /// The epochs and records in the store.
-    pub epochs: Epochs<'a>,
+    pub epochs: KnownEpochs<'a>,
     /// Registered nodes whose volume can be trusted, by key.
     pub nodes: BTreeMap<PublicKey, NodeView>,
     /// Validators that answer, but must not vote.
-    pub unfit: Vec<NodeId>,
+    pub unfit_validators: Vec<NodeId>,
     /// The highest position that the chain is known to have reached.
     pub frontier: Option<Frontier>,
     /// What the owners of the seats have signed about their nodes.
     pub endorsements: Endorsements,
     /// Whether survivors are assumed to report honestly (`RECOVERY_TRUST`).
-    pub trust: FaultModel,
+    pub fault_model: FaultModel,
     /// The kind of deployment, which determines the commands in advice to the operator.
     pub platform: Platform,
     /// Whether the runtime proves that too many validators have exited to leave a quorum. The probe
     /// is then skipped.
-    pub exits_proven: bool,
+    pub exits_prove_quorum_loss: bool,
     /// Whether validators that are being restarted would complete a quorum. The probe then
     /// continues.
     pub awaits_restarts: bool,
@@ -196,7 +196,7 @@ pub struct ClusterView<'a> {
     pub awaits_heartbeats: bool,
     /// Whether more replacements will become ready without an operator's help. This affects only
     /// the status.
-    pub expects_nodes: bool,
+    pub expects_replacements: bool,
     /// Why the registry must not act at all, such as a partition, an outdated store or a shutdown.
     pub fence: Option<Fence>,
 }
@@ -205,16 +205,16 @@ pub struct ClusterView<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecoveryWrite {
     /// Replaces the stored intent and ballots.
-    Ledger(BallotState),
+    Ballots(BallotState),
     /// Stores a sealed member's signed statement.
     Statement(Box<SignedStatement>),
     /// Stores a recovery or forced record that a node reported and the store lacks.
-    Adopt(Box<SignedRecord>),
+    ReportedRecord(Box<SignedRecord>),
     /// Stores a planned record that the store lacks, and that the nodes found in the block which
     /// they staged. It replaces any other record with its number.
-    Carried(Box<SignedRecord>),
+    RecordInAdoptedBlock(Box<SignedRecord>),
     /// Signs and stores the recovery's record, at most once per number, and closes the intent.
-    Record {
+    SignRecord {
         /// Must be the newest ballot of the store, or nothing is written.
         ballot: Ballot,
         /// The record to sign.
@@ -224,7 +224,7 @@ pub enum RecoveryWrite {
     },
     /// Signs a planned record with the same members under the next number, so that members that
     /// sealed the current epoch can vote again.
-    Propose {
+    RenumberEpoch {
         /// The members in force.
         members: Vec<Member>,
     },
@@ -234,13 +234,13 @@ pub enum RecoveryWrite {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecoveryStep {
     /// Nothing, until an input arrives or time passes.
-    Rest,
+    Wait,
     /// Make this change durable, [apply](Recovery::apply) it, and ask for the next step.
     Write {
         /// The change to the store.
         change: RecoveryWrite,
         /// The event that reports the step to operators.
-        milestone: Milestone,
+        milestone: RecoveryMilestone,
     },
     /// Send each directive to the node with that key.
     Send(Vec<(PublicKey, Directive)>),

@@ -9,9 +9,9 @@ use axolotl_common::{
     registry_api::RecoverRequest,
 };
 
-use super::{ClusterView, Epochs, NodeView, machine::Recovery};
+use super::{ClusterView, KnownEpochs, NodeView, machine::Recovery};
 use crate::types::{
-    milestone::Milestone,
+    milestone::RecoveryMilestone,
     recovery_state::{BallotState, RecoveryIntent, StoreProvenance},
     refusal::RecoveryRefusal,
 };
@@ -19,14 +19,14 @@ use crate::types::{
 /// The changes to the store that carry out an operator's decision. They must become durable in one
 /// write, before any directive is sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Granted {
+pub struct GrantedRecovery {
     /// Starts to add to the store's list; the last one is the new start of this process. Empty if
     /// the process keeps its start.
-    pub starts: Vec<RegistryStart>,
+    pub new_starts: Vec<RegistryStart>,
     /// The new intent and ballots.
-    pub ledger: BallotState,
+    pub ballots: BallotState,
     /// The event that reports the decision.
-    pub milestone: Milestone,
+    pub milestone: RecoveryMilestone,
 }
 
 impl Recovery {
@@ -40,21 +40,21 @@ impl Recovery {
         cluster: &ClusterView<'_>,
         request: &RecoverRequest,
         new_start_id: StartId,
-    ) -> Result<Granted, RecoveryRefusal> {
+    ) -> Result<GrantedRecovery, RecoveryRefusal> {
         // The request must ask for exactly one of the two decisions.
         if request.accept_data_loss == request.take_over {
-            return Err(RecoveryRefusal::OneThing);
+            return Err(RecoveryRefusal::NotExactlyOneDecision);
         }
 
         let epochs = &cluster.epochs;
-        let set = epochs.governing().ok_or(RecoveryRefusal::NoChain)?;
-        let start = self.start().ok_or(RecoveryRefusal::NoChain)?;
+        let set = epochs.set_in_force().ok_or(RecoveryRefusal::NoChain)?;
+        let start = self.current_start().ok_or(RecoveryRefusal::NoChain)?;
         let in_force = set.epoch();
         if request.epoch != in_force {
             let named = request.epoch;
             return Err(RecoveryRefusal::Epoch { named, in_force });
         }
-        if let Some(epoch) = epochs.signed {
+        if let Some(epoch) = epochs.pending_recovery {
             return Err(RecoveryRefusal::RecordSigned { epoch });
         }
 
@@ -70,7 +70,7 @@ impl Recovery {
         let mut granted = self.grant_data_loss(cluster, set, start, new_start_id)?;
 
         // A forced record also needs the approval of the offline keys or owners, if there are any.
-        let is_forced = granted.ledger.intent.is_some_and(|intent| intent.forced);
+        let is_forced = granted.ballots.intent.is_some_and(|intent| intent.forced);
         if is_forced {
             let approvals = &request.approvals;
             if !epochs
@@ -82,7 +82,7 @@ impl Recovery {
                     timeline: None,
                 });
             }
-            granted.ledger.approvals = valid_data_loss_approvals(epochs, set, approvals);
+            granted.ballots.approvals = valid_data_loss_approvals(epochs, set, approvals);
         }
         Ok(granted)
     }
@@ -97,20 +97,20 @@ impl Recovery {
         cluster: &ClusterView<'_>,
         generation: u64,
     ) -> Result<(), RecoveryRefusal> {
-        let Some(set) = cluster.epochs.governing() else {
+        let Some(set) = cluster.epochs.set_in_force() else {
             return Ok(());
         };
         if cluster.epochs.authorities.offline_keys.is_none() {
             return Ok(());
         }
 
-        let is_unknown_start = |start| !self.memory.starts.contains(&start);
+        let is_unknown_start = |start| !self.durable.starts.contains(&start);
         let mut obeyed_generations: Vec<u64> = set
             .members()
             .iter()
             .filter_map(|member| self.answers.of(&member.public_key))
-            .filter(|answers| answers.met.is_some_and(is_unknown_start))
-            .map(|answers| answers.generation)
+            .filter(|answers| answers.accepted_start.is_some_and(is_unknown_start))
+            .map(|answers| answers.authority_generation)
             .collect();
         obeyed_generations.sort_unstable();
 
@@ -132,15 +132,19 @@ impl Recovery {
 
     /// Returns whether anything suggests that another registry has, or had, a newer store.
     fn may_have_outdated_store(&self, set: &ValidatorSet, start: RegistryStart) -> bool {
-        let is_refused_by_a_member = self.answers.refusing(&self.memory, set).next().is_some();
-        let has_unknown_ballot = self.answers.foreign_ballot(&self.memory, set).is_some();
+        let is_refused_by_a_member = self
+            .answers
+            .refusing_members(&self.durable, set)
+            .next()
+            .is_some();
+        let has_unknown_ballot = self.answers.unknown_ballot(&self.durable, set).is_some();
 
         // A start that continues an open recovery does not have to be accepted by a quorum.
         is_refused_by_a_member
             || has_unknown_ballot
-            || self.memory.ledger.provenance.is_unconfirmed()
-            || self.newer_store().is_some()
-            || (self.is_unmet(set, start).is_some() && !self.is_open())
+            || self.durable.ballot_state.provenance.is_unconfirmed()
+            || self.evidence_of_newer_store().is_some()
+            || (self.doubt_about_store(set, start).is_some() && !self.is_open())
     }
 
     fn grant_takeover(
@@ -149,13 +153,13 @@ impl Recovery {
         set: &ValidatorSet,
         start: RegistryStart,
         new_start_id: StartId,
-    ) -> Result<Granted, RecoveryRefusal> {
+    ) -> Result<GrantedRecovery, RecoveryRefusal> {
         if !self.may_have_outdated_store(set, start) {
             return Err(RecoveryRefusal::NotRefused);
         }
 
         let base_intent = self.open_or_new_intent(cluster, start);
-        let newest_planned = cluster.epochs.planned.unwrap_or_default();
+        let newest_planned = cluster.epochs.newest_planned.unwrap_or_default();
         let intent = RecoveryIntent {
             epoch: newest_planned.max(base_intent.epoch),
             take_over: true,
@@ -167,11 +171,12 @@ impl Recovery {
         let is_answering = |member: &&Member| {
             let key = &member.public_key;
             let answers = self.answers.of(key);
-            self.reach.contains_key(key) && answers.is_some_and(|answers| answers.met.is_some())
+            self.reachable_nodes.contains_key(key)
+                && answers.is_some_and(|answers| answers.accepted_start.is_some())
         };
         let count_answering =
             |set: &ValidatorSet| set.members().iter().filter(is_answering).count();
-        for set_to_seal in Self::concerned(cluster, &intent) {
+        for set_to_seal in Self::sets_to_seal(cluster, &intent) {
             let answering = count_answering(set_to_seal);
             if answering < set_to_seal.quorum() {
                 return Err(RecoveryRefusal::TooFewAnswer {
@@ -182,7 +187,7 @@ impl Recovery {
             }
         }
 
-        let milestone = Milestone::TakeOverGranted {
+        let milestone = RecoveryMilestone::TakeOverGranted {
             answering: count_answering(set),
             validators: set.len(),
         };
@@ -197,10 +202,10 @@ impl Recovery {
         set: &ValidatorSet,
         start: RegistryStart,
         new_start_id: StartId,
-    ) -> Result<Granted, RecoveryRefusal> {
+    ) -> Result<GrantedRecovery, RecoveryRefusal> {
         let n = set.len();
         let quorum = set.quorum();
-        let alive = self.alive(cluster, set);
+        let alive = self.count_live_unsealed(cluster, set);
         if alive >= quorum {
             return Err(RecoveryRefusal::QuorumLives { alive, n, quorum });
         }
@@ -213,10 +218,10 @@ impl Recovery {
             return Err(RecoveryRefusal::NobodyReached { n });
         }
 
-        let survivors = self.present(cluster, set);
+        let survivors = self.count_survivors(cluster, set);
         let needed = min_survivors(set);
         let may_have_outdated_store = self.may_have_outdated_store(set, start);
-        let loss_accepted = Milestone::LossAccepted {
+        let loss_accepted = RecoveryMilestone::LossAccepted {
             survivors,
             validators: n,
             needed,
@@ -229,15 +234,15 @@ impl Recovery {
             let intent = RecoveryIntent {
                 take_over: true,
                 forced: true,
-                sealing: true,
+                has_ordered_seal: true,
                 ..base_intent
             };
             return Ok(self.grant_as_new_start(cluster, intent, new_start_id, loss_accepted));
         }
 
         let may_be_stuck = self.may_be_stuck_despite_survivors(cluster, set, &base_intent);
-        if self.too_few(cluster, set).is_none() && !may_be_stuck {
-            return Err(RecoveryRefusal::ConditionHolds {
+        if self.survivor_shortage(cluster, set).is_none() && !may_be_stuck {
+            return Err(RecoveryRefusal::RecoveryIsAutomatic {
                 survivors,
                 n,
                 needed,
@@ -248,20 +253,20 @@ impl Recovery {
         let only_waives_margin = survivors >= needed && !may_be_stuck;
         let forced = !only_waives_margin;
         let intent = RecoveryIntent {
-            ballot: self.memory.ledger.next(start),
-            consent: only_waives_margin,
+            ballot: self.durable.ballot_state.next_ballot(start),
+            trusts_survivors: only_waives_margin,
             forced,
-            sealing: forced || base_intent.sealing,
+            has_ordered_seal: forced || base_intent.has_ordered_seal,
             ..base_intent
         };
         let milestone = if only_waives_margin {
-            Milestone::SurvivorsTrusted { survivors, needed }
+            RecoveryMilestone::SurvivorsTrusted { survivors, needed }
         } else {
             loss_accepted
         };
-        Ok(Granted {
-            starts: Vec::new(),
-            ledger: self.memory.ledger.with(intent),
+        Ok(GrantedRecovery {
+            new_starts: Vec::new(),
+            ballots: self.durable.ballot_state.with_intent(intent),
             milestone,
         })
     }
@@ -274,21 +279,21 @@ impl Recovery {
         set: &ValidatorSet,
         intent: &RecoveryIntent,
     ) -> bool {
-        if self.lacks_blocks {
+        if self.survivors_lack_final_block {
             return true;
         }
 
         // After a takeover, or with a binding draft, the recovery must complete the draft that was
         // staged earlier. The members of that draft may be lost.
-        let is_binding = |draft: &EpochRecord| cluster.epochs.binds(draft);
-        if intent.take_over || self.answers.highest_staged(is_binding).is_some() {
+        let is_binding = |draft: &EpochRecord| cluster.epochs.is_draft_binding(draft);
+        if intent.take_over || self.answers.newest_staged_draft(is_binding).is_some() {
             return true;
         }
 
         // If the block to be adopted carries a planned record, that set needs enough survivors too.
-        self.locked(cluster).is_some_and(|signed| {
+        self.locked_record(cluster).is_some_and(|signed| {
             let planned_set = ValidatorSet::new(&cluster.epochs.chain, &signed.record, set.rule());
-            self.present(cluster, &planned_set) < min_survivors(&planned_set)
+            self.count_survivors(cluster, &planned_set) < min_survivors(&planned_set)
         })
     }
 
@@ -298,14 +303,14 @@ impl Recovery {
         cluster: &ClusterView<'_>,
         start: RegistryStart,
     ) -> RecoveryIntent {
-        let ballots = &self.memory.ledger;
+        let ballots = &self.durable.ballot_state;
         let epochs = &cluster.epochs;
         ballots.intent.unwrap_or(RecoveryIntent {
-            ballot: ballots.next(start),
-            epoch: epochs.planned.unwrap_or(epochs.in_force),
-            sealing: false,
-            asking: false,
-            consent: false,
+            ballot: ballots.next_ballot(start),
+            epoch: epochs.newest_planned.unwrap_or(epochs.in_force),
+            has_ordered_seal: false,
+            is_counting_unsealed: false,
+            trusts_survivors: false,
             forced: false,
             take_over: false,
         })
@@ -320,10 +325,11 @@ impl Recovery {
         cluster: &ClusterView<'_>,
         intent: RecoveryIntent,
         new_start_id: StartId,
-        milestone: Milestone,
-    ) -> Granted {
-        let (reported_starts, reported_ballots) = self.answers.heard_of(&cluster.epochs);
-        let stored_starts: BTreeSet<RegistryStart> = self.memory.starts.iter().copied().collect();
+        milestone: RecoveryMilestone,
+    ) -> GrantedRecovery {
+        let (reported_starts, reported_ballots) =
+            self.answers.reported_starts_and_ballots(&cluster.epochs);
+        let stored_starts: BTreeSet<RegistryStart> = self.durable.starts.iter().copied().collect();
         let highest_counter = reported_starts
             .iter()
             .chain(&stored_starts)
@@ -334,21 +340,21 @@ impl Recovery {
             id: new_start_id,
         };
 
-        let mut ballots = self.memory.ledger.clone();
+        let mut ballots = self.durable.ballot_state.clone();
         ballots.provenance = StoreProvenance::Own;
         ballots.lost_writes = false;
         for ballot in reported_ballots {
-            ballots.note(ballot);
+            ballots.record_ballot(ballot);
         }
 
         let intent = RecoveryIntent {
-            ballot: ballots.next(new_start),
+            ballot: ballots.next_ballot(new_start),
             ..intent
         };
         let unknown_starts = reported_starts.difference(&stored_starts).copied();
-        Granted {
-            starts: unknown_starts.chain([new_start]).collect(),
-            ledger: ballots.with(intent),
+        GrantedRecovery {
+            new_starts: unknown_starts.chain([new_start]).collect(),
+            ballots: ballots.with_intent(intent),
             milestone,
         }
     }
@@ -357,7 +363,7 @@ impl Recovery {
 /// Selects at most one valid approval of data loss for each offline key and each owner. With more
 /// approvals than that, nodes would reject the record as padded.
 fn valid_data_loss_approvals(
-    epochs: &Epochs<'_>,
+    epochs: &KnownEpochs<'_>,
     set: &ValidatorSet,
     offered: &[Approval],
 ) -> Vec<Approval> {

@@ -12,28 +12,30 @@ use axolotl_common::{
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
-use crate::types::{milestone::Staging, platform::Platform, reason::Fence, text::names};
+use crate::types::{
+    milestone::StagingProgress, platform::Platform, reason::Fence, text::join_labels,
+};
 
 /// A node's reason for not carrying out a directive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Objection {
+pub struct NodeObjection {
     /// Label of the node.
     pub node: NodeId,
     /// The node's reason.
     pub why: Notice,
 }
 
-fn write_objections(f: &mut fmt::Formatter<'_>, objections: &[Objection]) -> fmt::Result {
+fn write_objections(f: &mut fmt::Formatter<'_>, objections: &[NodeObjection]) -> fmt::Result {
     objections
         .iter()
-        .try_for_each(|Objection { node, why }| write!(f, "; {node}: {why}"))
+        .try_for_each(|NodeObjection { node, why }| write!(f, "; {node}: {why}"))
 }
 
 /// The current action of a recovery, or what it waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum Summary {
+pub enum RecoverySummary {
     /// The registry has just started, and too few validators have reported.
     AwaitingHeartbeats,
     /// The quorum was lost recently, and may still return without a recovery.
@@ -103,17 +105,17 @@ pub enum Summary {
     /// The available statements and nodes do not suffice for a record.
     Lacking {
         /// What blocks the recovery.
-        lack: Lack,
+        lack: RecoveryBlocker,
         /// Nodes that refuse to seal, because the chain may still be alive.
-        vetoes: Vec<Objection>,
+        vetoes: Vec<NodeObjection>,
     },
     /// The draft is being staged.
     Staging {
         /// Progress of staging.
         #[serde(flatten)]
-        staging: Staging,
+        staging: StagingProgress,
         /// Nodes that refused to stage the draft.
-        refusals: Vec<Objection>,
+        refusals: Vec<NodeObjection>,
     },
     /// The recovery's record is signed, but not yet in force.
     RecordSigned {
@@ -126,7 +128,7 @@ pub enum Summary {
     Fenced(Fence),
 }
 
-impl fmt::Display for Summary {
+impl fmt::Display for RecoverySummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::AwaitingHeartbeats => f.write_str("the registry has just started, and is waiting for heartbeats"),
@@ -161,7 +163,7 @@ impl fmt::Display for Summary {
                  lost\")",
             ),
             Self::UnfitDisks { nodes, certified } => {
-                write!(f, "the disks of {} are damaged or old copies, and must not vote", names(nodes, ", "))?;
+                write!(f, "the disks of {} are damaged or old copies, and must not vote", join_labels(nodes, ", "))?;
                 certified.map_or(Ok(()), |height| write!(f, "; the chain had reached block {height}"))
             }
             Self::TooFew { missing, absent } => {
@@ -192,7 +194,7 @@ impl fmt::Display for Summary {
             Self::SealsMissing { missing } => write!(f, "waiting for seal responses: {missing} outstanding"),
             Self::Lacking { lack, vetoes } => {
                 lack.fmt(f)?;
-                vetoes.iter().try_for_each(|Objection { node, why }| {
+                vetoes.iter().try_for_each(|NodeObjection { node, why }| {
                     write!(f, "; {node} has not sealed yet: {why}")
                 })
             }
@@ -213,7 +215,7 @@ impl fmt::Display for Summary {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum Lack {
+pub enum RecoveryBlocker {
     /// The statements do not meet the safety condition, or contradict one another.
     Obstacle {
         /// Code and text of the [`RecoveryObstacle`].
@@ -284,9 +286,9 @@ pub enum Lack {
     },
 }
 
-impl Lack {
+impl RecoveryBlocker {
     /// Returns whether an operator must investigate, because no returning or new node can help.
-    pub(super) fn is_grave(&self) -> bool {
+    pub(super) fn needs_investigation(&self) -> bool {
         match self {
             Self::Obstacle { contradiction, .. } => *contradiction,
             Self::RecordSize { .. } => true,
@@ -295,7 +297,7 @@ impl Lack {
     }
 }
 
-impl From<RecoveryObstacle> for Lack {
+impl From<RecoveryObstacle> for RecoveryBlocker {
     fn from(obstacle: RecoveryObstacle) -> Self {
         Self::Obstacle {
             contradiction: matches!(
@@ -308,14 +310,14 @@ impl From<RecoveryObstacle> for Lack {
     }
 }
 
-impl From<DraftError> for Lack {
+impl From<DraftError> for RecoveryBlocker {
     fn from(error: DraftError) -> Self {
         let why = Notice::new(error.code(), error);
         Self::Draft { why }
     }
 }
 
-impl fmt::Display for Lack {
+impl fmt::Display for RecoveryBlocker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Obstacle {
@@ -372,7 +374,7 @@ impl fmt::Display for Lack {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum Advice {
+pub enum RecoveryAdvice {
     /// Bring validators back, or accept data loss.
     BringBack {
         /// The kind of deployment, which determines the commands in the advice.
@@ -391,14 +393,14 @@ pub enum Advice {
     },
 }
 
-impl fmt::Display for Advice {
+impl fmt::Display for RecoveryAdvice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::BringBack { platform } => write!(
                 f,
                 "start the missing validators with their data: {}; as a last resort, `axolotl recover --accept-data-loss` \
                  continues without them, and may lose final blocks",
-                platform.start()
+                platform.start_advice()
             ),
             Self::AddNodes => f.write_str(
                 "start any validator that is down, or start more nodes and approve them (on a chain with owners: endorse them); \
@@ -412,7 +414,7 @@ impl fmt::Display for Advice {
                 f,
                 "start any stopped validator that still has its current data. Otherwise keep all disks, and {}: a restore \
                  finds the highest block on them and in the backup, and asks before it gives up later ones",
-                platform.restore()
+                platform.restore_advice()
             ),
             Self::KeepEvidence => f.write_str(
                 "Byzantine fault threshold exceeded, or a software fault: keep all volumes and check the log before doing \

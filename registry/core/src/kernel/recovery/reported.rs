@@ -15,16 +15,16 @@ use axolotl_common::{
     },
 };
 
-use super::Epochs;
+use super::KnownEpochs;
 
 /// The head and the lock that a validator reported in its last statement or preview.
 #[derive(Clone, Debug)]
-pub(super) struct Position {
+pub(super) struct StatedPosition {
     /// Height of the head, and round of the lock above it. A recovery continues from the validator
     /// for which this pair is highest.
-    pub(super) rank: (Height, Option<Round>),
+    pub(super) head_and_lock_round: (Height, Option<Round>),
     /// The planned record in the locked block, if it is a valid successor of the epoch in force.
-    pub(super) locked: Option<Box<SignedRecord>>,
+    pub(super) locked_record: Option<Box<SignedRecord>>,
 }
 
 /// Returns whether a record is too large for nodes to accept, or too costly to verify.
@@ -32,9 +32,9 @@ pub(super) fn is_oversized(signed: &SignedRecord) -> bool {
     signed.size() >= MAX_RECORD_BYTES || signed.is_padded()
 }
 
-impl Epochs<'_> {
+impl KnownEpochs<'_> {
     /// Returns the validators of the record with this hash.
-    pub(super) fn set_of(&self, record_hash: Hash) -> Option<&ValidatorSet> {
+    pub(super) fn set_of_record(&self, record_hash: Hash) -> Option<&ValidatorSet> {
         self.sets
             .values()
             .rfind(|set| set.record_hash() == record_hash)
@@ -42,11 +42,11 @@ impl Epochs<'_> {
 
     /// Returns whether a recovery or forced record has the statements and acknowledgements that
     /// nodes require, signed by validators that this store knows.
-    pub(super) fn proves(&self, signed: &SignedRecord) -> bool {
+    pub(super) fn is_proven_by_validators(&self, signed: &SignedRecord) -> bool {
         let chain = &self.chain;
         let record = &signed.record;
 
-        let Some(old_set) = self.set_of(record.succeeds) else {
+        let Some(old_set) = self.set_of_record(record.succeeds) else {
             return false;
         };
         if old_set.epoch() < self.in_force {
@@ -80,24 +80,24 @@ impl Epochs<'_> {
 
     /// Returns the position of a statement's author, who says that the locked block carries
     /// `locked_record`. Only the nodes that stage that block can check whether it really does.
-    pub(super) fn position(
+    pub(super) fn stated_position(
         &self,
         statement: &Statement,
         locked_record: Option<Box<SignedRecord>>,
-    ) -> Position {
+    ) -> StatedPosition {
         let lock = statement.lock.as_ref();
         let valid_record = locked_record
             .filter(|signed| lock.is_some_and(|lock| self.could_be_carried_by(lock, signed)));
 
-        Position {
-            rank: (statement.head, lock.map(|lock| lock.proof.round)),
-            locked: valid_record,
+        StatedPosition {
+            head_and_lock_round: (statement.head, lock.map(|lock| lock.proof.round)),
+            locked_record: valid_record,
         }
     }
 
     /// Returns whether `lock` names this planned record, and the record is valid at its height.
     fn could_be_carried_by(&self, lock: &StatedLock, signed: &SignedRecord) -> bool {
-        let Some(set) = self.governing() else {
+        let Some(set) = self.set_in_force() else {
             return false;
         };
 
@@ -113,7 +113,7 @@ impl Epochs<'_> {
     /// number. Returns `None` if the record does not succeed the epoch in force.
     pub(super) fn sets_with(&self, planned: &SignedRecord) -> Option<ValidatorSets> {
         let record = &planned.record;
-        let set_in_force = self.governing()?;
+        let set_in_force = self.set_in_force()?;
         if record.succeeds != set_in_force.record_hash() {
             return None;
         }

@@ -12,15 +12,16 @@ use axolotl_common::{
 };
 
 use super::{
-    ASK_AGAIN, CALL_TIMEOUT, ClusterView, Epochs, RecoveryStep, RecoveryWrite, STAGING_GRACE,
-    draft::{self, Reached},
-    machine::{Asked, Draft, Recovery},
-    report::{Lack, Objection, Summary},
+    ANSWER_TIMEOUT, ClusterView, DIRECTIVE_RETRY_INTERVAL, KnownEpochs, RecoveryStep,
+    RecoveryWrite, STAGING_TIMEOUT,
+    draft::{self, ReachableKeys},
+    machine::{DraftInStaging, Recovery, SentDirective},
+    report::{NodeObjection, RecoveryBlocker, RecoverySummary},
 };
 use crate::{
     Now, mutant,
     types::{
-        milestone::{Milestone, Opening, Staging},
+        milestone::{BallotReason, RecoveryMilestone, StagingProgress},
         recovery_state::RecoveryIntent,
     },
 };
@@ -28,25 +29,25 @@ use crate::{
 impl Recovery {
     /// Returns the next step of the sealing phase. Directs the members to seal, stores their
     /// statements, and stages a draft once the statements suffice.
-    pub(super) fn seal(
+    pub(super) fn advance_sealing(
         &mut self,
         cluster: &ClusterView<'_>,
         intent: RecoveryIntent,
         now: Now,
     ) -> RecoveryStep {
         sim_assert!(
-            intent.sealing && self.memory.ledger.intent == Some(intent),
+            intent.has_ordered_seal && self.durable.ballot_state.intent == Some(intent),
             "the intent to seal is stored"
         );
         sim_assert!(
-            self.start() == Some(intent.ballot.start) && self.is_named(intent.ballot),
+            self.current_start() == Some(intent.ballot.start) && self.lease_allows(intent.ballot),
             "the ballot belongs to this start, and the lease allows it"
         );
 
         // Store each statement before it is used, so that it still counts if its author is lost.
-        if let Some(signed) = self.answers.unsaved(&self.memory) {
+        if let Some(signed) = self.answers.take_unsaved_statement(&self.durable) {
             let author = signed.statement.author;
-            let milestone = Milestone::NodeSealed {
+            let milestone = RecoveryMilestone::NodeSealed {
                 node: cluster.nodes.get(&author).map(|node| node.label().clone()),
                 key: author,
                 epoch: signed.statement.sealed,
@@ -65,8 +66,8 @@ impl Recovery {
 
         // The first seal is the irreversible step, so only steady members are asked for it. Once a
         // member has sealed, or the operator forces the recovery, every reachable member is asked.
-        let (reachable, steady) = self.targets(cluster, &intent, now);
-        let statements = &self.memory.statements;
+        let (reachable, steady) = self.reachable_and_steady_members(cluster, &intent, now);
+        let statements = &self.durable.statements;
         let has_stored_seal = statements
             .values()
             .any(|signed| signed.statement.sealed >= cluster.epochs.in_force);
@@ -80,14 +81,14 @@ impl Recovery {
             let stored = statements.get(key);
             stored.is_some_and(|signed| signed.statement.ballot == intent.ballot)
         };
-        let mut members_to_ask: Reached = members_to_seal
+        let mut members_to_ask: ReachableKeys = members_to_seal
             .iter()
             .copied()
             .filter(|key| !has_answered_ballot(key))
             .collect();
 
         // Wait briefly for all answers, because only members with a statement keep their seats.
-        let has_timed_out = now.saturating_sub(sealing_since) >= CALL_TIMEOUT;
+        let has_timed_out = now.saturating_sub(sealing_since) >= ANSWER_TIMEOUT;
         if members_to_ask.is_empty() || has_timed_out {
             match self.make_draft(cluster, &intent, &reachable, now) {
                 Ok(draft) => {
@@ -97,18 +98,18 @@ impl Recovery {
                 Err(blocker) => {
                     // Sealed members still sync. Ask all of them again, since they may have fetched
                     // the missing final blocks by then.
-                    if matches!(blocker, Lack::FinalBlocks { .. }) {
+                    if matches!(blocker, RecoveryBlocker::FinalBlocks { .. }) {
                         members_to_ask.clone_from(members_to_seal);
                     }
-                    if let Some(set) = cluster.epochs.governing() {
-                        self.show_lack(cluster, &intent, set, RecoveryPhase::Sealing, blocker);
+                    if let Some(set) = cluster.epochs.set_in_force() {
+                        self.show_blocker(cluster, &intent, set, RecoveryPhase::Sealing, blocker);
                     }
                 }
             }
         } else {
             let missing = members_to_ask.len();
-            let summary = Summary::SealsMissing { missing };
-            self.show(cluster, RecoveryPhase::Sealing, &summary);
+            let summary = RecoverySummary::SealsMissing { missing };
+            self.set_status(cluster, RecoveryPhase::Sealing, &summary);
         }
 
         let directive = Directive::Seal {
@@ -116,8 +117,14 @@ impl Recovery {
             epoch: intent.epoch,
             forced: intent.forced,
         };
-        let kind = Asked::Seal(intent.ballot);
-        Self::send(self.ask(members_to_ask.iter(), kind, ASK_AGAIN, now, &directive))
+        let kind = SentDirective::Seal(intent.ballot);
+        Self::send_or_wait(self.due_directives(
+            members_to_ask.iter(),
+            kind,
+            DIRECTIVE_RETRY_INTERVAL,
+            now,
+            &directive,
+        ))
     }
 
     /// Returns the draft to stage: an earlier one that must be completed, or else a new one made
@@ -126,19 +133,19 @@ impl Recovery {
         &self,
         cluster: &ClusterView<'_>,
         intent: &RecoveryIntent,
-        reachable_members: &Reached,
+        reachable_members: &ReachableKeys,
         now: Now,
-    ) -> Result<Draft, Lack> {
+    ) -> Result<DraftInStaging, RecoveryBlocker> {
         self.check_no_unknown_record(cluster, intent)?;
 
         let epochs = &cluster.epochs;
-        let start_staging = |record: EpochRecord, block_holders| Draft {
+        let start_staging = |record: EpochRecord, block_holders| DraftInStaging {
             ballot: intent.ballot,
             hash: record.hash(&epochs.chain),
             record,
-            holders: block_holders,
-            acknowledged: 0,
-            progress: now,
+            block_holders,
+            acknowledgement_count: 0,
+            last_progress_at: now,
         };
         let is_valid = |draft: &EpochRecord| {
             check_draft(&epochs.chain, draft, epochs.sets)
@@ -148,8 +155,8 @@ impl Recovery {
         // Reuse a staged draft unchanged in two cases. After a takeover, the lost registry may have
         // signed that draft. And if the draft is binding, its nodes will acknowledge no other.
         if !intent.forced
-            && let Some(staged) = self.answers.highest_staged(is_valid)
-            && (intent.take_over || epochs.binds(&staged.draft))
+            && let Some(staged) = self.answers.newest_staged_draft(is_valid)
+            && (intent.take_over || epochs.is_draft_binding(&staged.draft))
             && !mutant!(StagedDraftDropped)
         {
             let block_holders = reachable_members.iter().copied().collect();
@@ -159,11 +166,11 @@ impl Recovery {
         // A forced recovery makes a new draft, but keeps the block that a staged draft adopted. The
         // nodes that staged the block may be bound to it, and they can serve it even if the
         // validators that were locked on it are lost.
-        let staged_handover = self.answers.staged_block(
-            |key| intent.forced && self.reach.contains_key(key),
+        let staged_handover = self.answers.handover_of_staged_block(
+            |key| intent.forced && self.reachable_nodes.contains_key(key),
             is_valid,
         );
-        let mut signed_statements = self.memory.statements.clone();
+        let mut signed_statements = self.durable.statements.clone();
         if let Some(handover) = staged_handover {
             add_locks_of_handover(&mut signed_statements, handover);
         }
@@ -175,16 +182,16 @@ impl Recovery {
                 statement.sealed >= epochs.in_force && statement.ballot <= intent.ballot
             })
             .collect();
-        let reachable_nodes: Reached = self.reach.keys().copied().collect();
+        let reachable_nodes: ReachableKeys = self.reachable_nodes.keys().copied().collect();
         let staged_block = staged_handover.map(|handover| handover.base);
         let prospect =
-            draft::prospect(cluster, intent, &statements, &reachable_nodes, staged_block)?;
-        let record = draft::record(cluster, intent, &prospect, &signed_statements)?;
+            draft::check_feasibility(cluster, intent, &statements, &reachable_nodes, staged_block)?;
+        let record = draft::build_record(cluster, intent, &prospect, &signed_statements)?;
 
         let block_holders = if staged_handover.is_some() {
             reachable_members.iter().copied().collect()
         } else {
-            prospect.finding.block_holders
+            prospect.assessment.block_holders
         };
         Ok(start_staging(record, block_holders))
     }
@@ -196,23 +203,23 @@ impl Recovery {
         &self,
         cluster: &ClusterView<'_>,
         intent: &RecoveryIntent,
-    ) -> Result<(), Lack> {
+    ) -> Result<(), RecoveryBlocker> {
         let epochs = &cluster.epochs;
 
         // One Byzantine validator can invent a report that no known authority has signed. So such
         // reports hold up only a takeover, and only until the operator accepts data loss.
         let heeds_unsigned_reports = intent.take_over && !intent.forced;
 
-        for member in Self::concerned(cluster, intent).flat_map(ValidatorSet::members) {
+        for member in Self::sets_to_seal(cluster, intent).flat_map(ValidatorSet::members) {
             let key = &member.public_key;
-            let mut unknown_epoch = self.answers.unverified(key, epochs.in_force);
+            let mut unknown_epoch = self.answers.unverified_epoch(key, epochs.in_force);
             if unknown_epoch.is_none() && heeds_unsigned_reports {
                 unknown_epoch = self.unauthenticated_epoch(epochs, key);
             }
 
             if let Some(epoch) = unknown_epoch {
                 let node = member.node_id.clone();
-                return Err(Lack::UnknownRecord { node, epoch });
+                return Err(RecoveryBlocker::UnknownRecord { node, epoch });
             }
         }
         Ok(())
@@ -221,20 +228,20 @@ impl Recovery {
     /// Returns an epoch above the one in force that a node reports without any signature that this
     /// store can check: that of a staged draft whose predecessor the store lacks, or that of a
     /// record whose signer unknown owners may have appointed.
-    fn unauthenticated_epoch(&self, epochs: &Epochs<'_>, key: &PublicKey) -> Option<Epoch> {
+    fn unauthenticated_epoch(&self, epochs: &KnownEpochs<'_>, key: &PublicKey) -> Option<Epoch> {
         let answers = self.answers.of(key)?;
 
         let knows_predecessor_of_draft = answers
-            .staged
+            .staged_draft
             .as_ref()
-            .is_some_and(|staged| epochs.set_of(staged.draft.succeeds).is_some());
+            .is_some_and(|staged| epochs.set_of_record(staged.draft.succeeds).is_some());
         let unknown_draft = if knows_predecessor_of_draft {
             None
         } else {
-            answers.staged_number
+            answers.staged_epoch
         };
 
-        let highest = unknown_draft.max(answers.of_other_owners)?;
+        let highest = unknown_draft.max(answers.epoch_of_unknown_owners)?;
         (highest > epochs.in_force).then_some(highest)
     }
 
@@ -247,30 +254,30 @@ impl Recovery {
         now: Now,
     ) -> RecoveryStep {
         let Some(mut draft) = self.draft.clone() else {
-            return RecoveryStep::Rest;
+            return RecoveryStep::Wait;
         };
         sim_assert!(
             draft.ballot == intent.ballot,
             "the draft is staged under the current ballot"
         );
 
-        let Some(old_set) = cluster.epochs.set_of(draft.record.succeeds) else {
+        let Some(old_set) = cluster.epochs.set_of_record(draft.record.succeeds) else {
             // The draft succeeds a planned record that was known only from a survivor's lock, and
             // no reachable survivor reports that record any more. Start again under a new ballot.
-            let reopen = |start| self.open(intent, start, Opening::StagingStuck);
-            return self.start().map_or(RecoveryStep::Rest, reopen);
+            let reopen = |start| self.open_ballot(intent, start, BallotReason::StagingStuck);
+            return self.current_start().map_or(RecoveryStep::Wait, reopen);
         };
-        if let Some(start) = self.start()
+        if let Some(start) = self.current_start()
             && let Some(reason) = reason_to_replace_draft(cluster, &intent, &draft.record, old_set)
         {
-            return self.open(intent, start, reason);
+            return self.open_ballot(intent, start, reason);
         }
 
         // If the draft succeeds a planned record, the validators in force differ from the old set,
         // and stage the draft too. They confirm that the adopted block carries that record, and can
         // show the draft to a registry that takes over with a store that lacks the record.
-        let set_in_force = cluster.epochs.governing().unwrap_or(old_set);
-        let participants: Reached = draft
+        let set_in_force = cluster.epochs.set_in_force().unwrap_or(old_set);
+        let participants: ReachableKeys = draft
             .record
             .members
             .iter()
@@ -286,9 +293,9 @@ impl Recovery {
             .filter(|ack| ack.verify(&cluster.epochs.chain, &draft.hash))
             .cloned()
             .collect();
-        if acknowledgements.len() > draft.acknowledged {
-            draft.acknowledged = acknowledgements.len();
-            draft.progress = now;
+        if acknowledgements.len() > draft.acknowledgement_count {
+            draft.acknowledgement_count = acknowledgements.len();
+            draft.last_progress_at = now;
             self.draft = Some(draft.clone());
         }
 
@@ -302,44 +309,52 @@ impl Recovery {
                 acknowledgements.retain(|ack| old_set.contains(&ack.member) || is_new(ack.member));
             }
             return RecoveryStep::Write {
-                change: RecoveryWrite::Record {
+                change: RecoveryWrite::SignRecord {
                     ballot: draft.ballot,
                     draft: Box::new(draft.record.clone()),
                     acknowledgements,
                 },
-                milestone: Milestone::RecordSigned(staging),
+                milestone: RecoveryMilestone::RecordSigned(staging),
             };
         }
 
         let nodes_to_ask: Vec<PublicKey> = participants
             .into_iter()
-            .filter(|key| self.reach.contains_key(key) && !has_acknowledged(&acknowledgements, key))
+            .filter(|key| {
+                self.reachable_nodes.contains_key(key) && !has_acknowledged(&acknowledgements, key)
+            })
             .collect();
         let refusals = self.refusals(cluster, &nodes_to_ask);
-        let summary = Summary::Staging { staging, refusals };
-        self.show(cluster, RecoveryPhase::Staging, &summary);
+        let summary = RecoverySummary::Staging { staging, refusals };
+        self.set_status(cluster, RecoveryPhase::Staging, &summary);
 
         // A new ballot makes the draft again, and can then choose among the nodes that are left.
-        let is_stuck = now.saturating_sub(draft.progress) >= STAGING_GRACE;
-        if is_stuck && let Some(start) = self.start() {
-            return self.open(intent, start, Opening::StagingStuck);
+        let is_stuck = now.saturating_sub(draft.last_progress_at) >= STAGING_TIMEOUT;
+        if is_stuck && let Some(start) = self.current_start() {
+            return self.open_ballot(intent, start, BallotReason::StagingStuck);
         }
 
         let directive = Directive::Stage {
             ballot: draft.ballot,
             draft: Box::new(draft.record.clone()),
-            holders: draft.holders.clone(),
+            holders: draft.block_holders.clone(),
         };
-        let kind = Asked::Stage(draft.ballot);
-        Self::send(self.ask(nodes_to_ask.iter(), kind, CALL_TIMEOUT, now, &directive))
+        let kind = SentDirective::Stage(draft.ballot);
+        Self::send_or_wait(self.due_directives(
+            nodes_to_ask.iter(),
+            kind,
+            ANSWER_TIMEOUT,
+            now,
+            &directive,
+        ))
     }
 
     /// Returns those of these nodes that refused their last directive, with their reasons.
-    fn refusals(&self, cluster: &ClusterView<'_>, keys: &[PublicKey]) -> Vec<Objection> {
+    fn refusals(&self, cluster: &ClusterView<'_>, keys: &[PublicKey]) -> Vec<NodeObjection> {
         let refusal_of = |key| {
             let why = self.answers.of(key)?.refusal.clone()?;
             let node = cluster.nodes.get(key)?.label().clone();
-            Some(Objection { node, why })
+            Some(NodeObjection { node, why })
         };
         keys.iter().filter_map(refusal_of).collect()
     }
@@ -368,26 +383,26 @@ fn reason_to_replace_draft(
     intent: &RecoveryIntent,
     record: &EpochRecord,
     old_set: &ValidatorSet,
-) -> Option<Opening> {
+) -> Option<BallotReason> {
     // After a takeover, the lost registry may have signed this draft, so it may be in force
     // somewhere. A binding draft cannot be replaced either: its nodes will acknowledge no other.
-    if intent.take_over || cluster.epochs.binds(record) {
+    if intent.take_over || cluster.epochs.is_draft_binding(record) {
         return None;
     }
 
     let is_revoked_newcomer = |member: &Member| {
         let node = cluster.nodes.get(&member.public_key);
-        node.is_some_and(|node| node.revoked) && !old_set.contains(&member.public_key)
+        node.is_some_and(|node| node.is_revoked) && !old_set.contains(&member.public_key)
     };
     if record.members.iter().any(is_revoked_newcomer) {
-        return Some(Opening::MemberRevoked);
+        return Some(BallotReason::MemberRevoked);
     }
 
     // Check the base again, because a higher certificate may have arrived since the draft was made.
     if let Some(handover) = &record.handover {
         let base = (record.base_height, handover.base);
         if draft::check_base(cluster, intent, old_set.epoch(), base).is_err() {
-            return Some(Opening::StagingStuck);
+            return Some(BallotReason::StagingStuck);
         }
     }
     None
@@ -399,7 +414,7 @@ fn staging_progress(
     old_set: &ValidatorSet,
     set_in_force: &ValidatorSet,
     acknowledgements: &[Acknowledgement],
-) -> Staging {
+) -> StagingProgress {
     let count_staged = |members: &[Member]| {
         members
             .iter()
@@ -411,7 +426,7 @@ fn staging_progress(
         _ => min_survivors(set),
     };
 
-    // Both earlier sets need enough acknowledgements, but `Staging` holds the counts of only one.
+    // Both earlier sets need enough acknowledgements, but `StagingProgress` holds the counts of only one.
     // Use the set in force as long as it falls short, and then the old set.
     let earlier_set = if count_staged(set_in_force.members()) < needed_from(set_in_force) {
         set_in_force
@@ -420,7 +435,7 @@ fn staging_progress(
     };
 
     let new_validators = record.members.len();
-    Staging {
+    StagingProgress {
         epoch: record.number,
         new_validators,
         new_staged: count_staged(&record.members),

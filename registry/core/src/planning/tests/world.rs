@@ -14,20 +14,20 @@ use crate::{
     Now,
     features::scaling::{observers::ObserverFleet, spares::SpareLimits},
     kernel::planner::{
-        desired::{Desired, DesiredState},
+        desired::{DesiredCluster, DesiredState},
         observed::{
-            Candidate, CandidateStage, Observed, ObservedInstance, PendingChange, Seat,
+            Candidate, CandidateStage, ObservedCluster, ObservedInstance, PendingChange, Seat,
             ValidatorCondition,
         },
         permits::Inhibitor,
-        placement, surplus,
+        placement, surplus_candidates,
     },
-    planning::{Snapshot, decide},
+    planning::{PlanInput, decide},
     types::{
         instance::InstanceOrigin,
-        plan::{Action, Plan},
-        reason::{Removal, Stop},
-        rules::Rules,
+        plan::{Plan, PlanAction},
+        reason::{DeliberateStop, RemovalReason},
+        rules::ClusterRules,
     },
 };
 
@@ -35,10 +35,10 @@ pub(crate) const STEP: Duration = Duration::from_millis(250);
 /// From its start until a node has caught up.
 pub(crate) const JOIN: Duration = Duration::from_millis(1_000);
 
-pub(crate) fn rules(max: usize) -> Rules {
-    Rules {
+pub(crate) fn rules(max: usize) -> ClusterRules {
+    ClusterRules {
         max_nodes: max,
-        ..Rules::for_validators(4)
+        ..ClusterRules::for_validators(4)
     }
 }
 
@@ -88,7 +88,7 @@ pub(crate) struct Node {
 
 pub(crate) struct World {
     pub(crate) now: Now,
-    pub(crate) rules: Rules,
+    pub(crate) rules: ClusterRules,
     pub(crate) target: usize,
     pub(crate) nodes: BTreeMap<u64, Node>,
     pub(crate) set: Vec<u64>,
@@ -109,7 +109,7 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new(n: u64, max: usize, given: bool) -> Self {
         let origin = if given {
-            InstanceOrigin::Given
+            InstanceOrigin::External
         } else {
             InstanceOrigin::Registry
         };
@@ -167,7 +167,12 @@ impl World {
         let observed = self.observe();
         let coming = observed.kernel.candidates.iter();
         let coming: Vec<Option<Zone>> = coming.map(|one| one.zone.clone()).collect();
-        let order = placement::order(&observed.kernel, self.target, &coming, &self.rules.zones);
+        let order = placement::zones_by_preference(
+            &observed.kernel,
+            self.target,
+            &coming,
+            &self.rules.zones,
+        );
         order
             .into_iter()
             .find(|zone| self.dark.as_ref() != Some(zone))
@@ -193,27 +198,37 @@ impl World {
         let failed = |why, since| ValidatorCondition::Failed {
             why,
             since,
-            votes: false,
+            is_voting: false,
         };
         let Some(node) = self.nodes.get(&number) else {
-            return failed(Reason::Stopped { how: Stop::Removed }, Now::ZERO);
+            return failed(
+                NodeStateReason::Stopped {
+                    how: DeliberateStop::Removed,
+                },
+                Now::ZERO,
+            );
         };
         match node.life {
             _ if node.crashes >= 3 => ValidatorCondition::Failed {
-                why: Reason::CrashLoop,
+                why: NodeStateReason::CrashLoop,
                 since: Now::ZERO,
-                votes: self.votes(number),
+                is_voting: self.votes(number),
             },
             Life::Running { .. } if self.votes(number) => ValidatorCondition::Live,
             Life::Running { .. } | Life::Crashed { .. } => ValidatorCondition::Waiting {
-                why: Reason::NotVotingYet,
+                why: NodeStateReason::NotVotingYet,
                 until: None,
             },
-            Life::Stopped { at } => failed(Reason::Stopped { how: Stop::ByHand }, at),
+            Life::Stopped { at } => failed(
+                NodeStateReason::Stopped {
+                    how: DeliberateStop::ByHand,
+                },
+                at,
+            ),
             Life::Silent { at }
                 if self.now.saturating_sub(at) >= self.rules.timings.unhealthy_after =>
             {
-                failed(Reason::Unheard, Now::ZERO)
+                failed(NodeStateReason::HeartbeatOverdue, Now::ZERO)
             }
             Life::Silent { .. } => ValidatorCondition::Live,
         }
@@ -224,15 +239,15 @@ impl World {
         self.set.iter().chain(pending).any(|seat| *seat == number)
     }
 
-    pub(crate) fn desired(&self) -> Desired {
+    pub(crate) fn desired(&self) -> DesiredCluster {
         let wish = |node: &Node| match node.life {
-            Life::Stopped { .. } => DesiredState::Stopped(Stop::ByHand),
+            Life::Stopped { .. } => DesiredState::Stopped(DeliberateStop::ByHand),
             _ => DesiredState::Run,
         };
         let nodes = self.nodes.iter();
-        Desired {
-            validators: self.target,
-            shutdown: false,
+        DesiredCluster {
+            validator_count: self.target,
+            is_shut_down: false,
             nodes: nodes
                 .map(|(number, node)| (NodeId::numbered(*number), wish(node)))
                 .collect(),
@@ -244,7 +259,7 @@ impl World {
         decide(&self.desired(), &self.observe(), self.now)
     }
 
-    pub(crate) fn observe(&self) -> Snapshot {
+    pub(crate) fn observe(&self) -> PlanInput {
         let runs = |node: &Node| matches!(node.life, Life::Running { .. } | Life::Silent { .. });
         let zone = |number: &u64| self.nodes.get(number).and_then(|node| node.zone.clone());
         let seats = self.set.iter().map(|number| Seat {
@@ -252,12 +267,12 @@ impl World {
             member: member(*number),
             number: *number,
             condition: self.condition(*number),
-            leads: self.set.first() == Some(number),
-            heard: (!self.deaf && self.speaks(*number)).then_some(self.now),
-            lately: !self.deaf && self.speaks(*number),
-            catches_up: false,
-            silence: None,
-            running: Some(self.nodes.get(number).is_some_and(runs)),
+            is_leader: self.set.first() == Some(number),
+            last_seen_at: (!self.deaf && self.speaks(*number)).then_some(self.now),
+            has_recent_report: !self.deaf && self.speaks(*number),
+            is_catching_up: false,
+            lost_votes: None,
+            is_instance_running: Some(self.nodes.get(number).is_some_and(runs)),
             instance: Some(NodeId::numbered(*number)),
         });
         let seats: Vec<Seat> = seats.collect();
@@ -276,74 +291,74 @@ impl World {
                 stage: if self.votes(*number) {
                     CandidateStage::Ready
                 } else {
-                    CandidateStage::Coming(Reason::Syncing)
+                    CandidateStage::NotReady(NodeStateReason::Syncing)
                 },
                 instance: Some((NodeId::numbered(*number), node.origin)),
                 surplus_since: node.surplus,
             })
             .collect();
         let rule = QuorumRule::Byzantine;
-        placement::sort(&mut candidates, &seats, rule, self.target);
+        placement::sort_candidates(&mut candidates, &seats, rule, self.target);
         let places = self.nodes.iter().map(|(number, node)| ObservedInstance {
             hung_since: None,
             label: NodeId::numbered(*number),
             number: *number,
             origin: node.origin,
-            running: runs(node),
-            leads: false,
-            member: self.in_a_set(*number),
-            absent: false,
+            is_running: runs(node),
+            is_leader: false,
+            has_or_gets_seat: self.in_a_set(*number),
+            is_absent: false,
             has_data: true,
-            useless: (!self.in_a_set(*number) && matches!(node.life, Life::Silent { .. }))
-                .then_some(Removal::Silent)
+            removal_reason: (!self.in_a_set(*number) && matches!(node.life, Life::Silent { .. }))
+                .then_some(RemovalReason::Silent)
                 .filter(|_| node.origin == InstanceOrigin::Registry),
-            loops: node.crashes >= 3,
-            not_before: None,
+            is_crash_looping: node.crashes >= 3,
+            backoff_until: None,
         });
-        let kernel = Observed {
+        let kernel = ObservedCluster {
             owners: None,
-            unapproved: Vec::new(),
+            unapproved_nodes: Vec::new(),
             rules: self.rules.clone(),
             runs_nodes: true,
             inhibitors: Vec::from_iter(self.last_stop.map(|at| Inhibitor::GracePeriod {
                 until: at + STOP_GRACE,
             })),
-            forming: None,
-            quorum: rule,
+            genesis_formation: None,
+            quorum_rule: rule,
             seats,
-            pending: self.pending.as_ref().map(|_| PendingChange {
+            pending_change: self.pending.as_ref().map(|_| PendingChange {
                 epoch: Epoch(1),
                 members: Vec::new(),
                 replaceable_at: Now::MAX,
             }),
-            follow_up: None,
+            proposal_follow_up: None,
             cordon: None,
-            restarting: None,
-            archives: BTreeSet::new(),
-            recovering: None,
+            restarting_instance: None,
+            archive_nodes: BTreeSet::new(),
+            recovery: None,
             candidates,
-            places: places.collect(),
-            dismissed: Vec::new(),
-            serving: Vec::new(),
-            living: self
+            instances: places.collect(),
+            dismissed_nodes: Vec::new(),
+            nodes_serving_history: Vec::new(),
+            living_node_count: self
                 .nodes
                 .values()
                 .filter(|node| !matches!(node.life, Life::Stopped { .. }))
                 .count(),
-            silent: None,
+            swap_deferral: None,
         };
-        Snapshot {
+        PlanInput {
             kernel,
-            kept: Vec::new(),
+            retained_data: Vec::new(),
             observers: ObserverFleet::default(),
-            spares: SpareLimits::default(),
+            spare_limits: SpareLimits::default(),
             rollout: None,
         }
     }
 
     /// One pass of the registry, and what the rules say about it.
     pub(crate) fn pass(&mut self) -> Result<(), TestCaseError> {
-        let unneeded = surplus(&self.desired(), &self.observe().kernel);
+        let unneeded = surplus_candidates(&self.desired(), &self.observe().kernel);
         let now = self.now;
         for (number, node) in &mut self.nodes {
             if unneeded.contains(&NodeId::numbered(*number)) {
@@ -361,11 +376,11 @@ impl World {
         Ok(())
     }
 
-    pub(crate) fn judge(&self, observed: &Snapshot, planned: &Plan) -> Result<(), TestCaseError> {
+    pub(crate) fn judge(&self, observed: &PlanInput, planned: &Plan) -> Result<(), TestCaseError> {
         let spawns = planned
             .actions
             .iter()
-            .filter(|a| matches!(a, Action::Spawn { .. }))
+            .filter(|a| matches!(a, PlanAction::Spawn { .. }))
             .count();
         let failed = observed
             .kernel
@@ -373,7 +388,7 @@ impl World {
             .iter()
             .filter(|seat| matches!(seat.condition, ValidatorCondition::Failed { .. }))
             .count();
-        let deaf = self.deaf && observed.kernel.is_isolated(self.now);
+        let deaf = self.deaf && observed.kernel.is_registry_isolated(self.now);
         prop_assert!(
             !deaf || planned.actions.is_empty(),
             "cut off, and does {planned:?}"
@@ -391,25 +406,25 @@ impl World {
                 observed.kernel.candidates
             );
             prop_assert!(
-                observed.kernel.living + spawns
+                observed.kernel.living_node_count + spawns
                     <= self.rules.max_nodes + self.rules.spare_nodes + 1,
                 "above MAX_NODES"
             );
         }
         let proposals = planned.actions.iter().filter_map(|action| match action {
-            Action::Propose { members, .. } => Some(members),
+            PlanAction::Propose { members, .. } => Some(members),
             _ => None,
         });
         for members in proposals {
             prop_assert!(self.pending.is_none(), "a second change in flight");
             prop_assert!(
-                observed.kernel.voting_lately() >= self.quorum(),
+                observed.kernel.recently_voting_count() >= self.quorum(),
                 "nobody can finalise it"
             );
             let lives = |key: &PublicKey| {
                 let seats = &mut observed.kernel.seats.iter();
                 let seat = seats.find(|seat| seat.member.public_key == *key);
-                seat.is_none_or(|seat| seat.condition.votes())
+                seat.is_none_or(|seat| seat.condition.is_voting())
             };
             let living = members
                 .iter()
@@ -437,10 +452,10 @@ impl World {
         Ok(())
     }
 
-    pub(crate) fn act(&mut self, action: Action) -> Result<(), TestCaseError> {
+    pub(crate) fn act(&mut self, action: PlanAction) -> Result<(), TestCaseError> {
         let now = self.now;
         match action {
-            Action::Start(label) => {
+            PlanAction::Start(label) => {
                 let broken = self.broken;
                 if let Some(node) = label.number().and_then(|n| self.nodes.get_mut(&n))
                     && !broken
@@ -448,7 +463,7 @@ impl World {
                     node.life = Life::Running { since: now };
                 }
             }
-            Action::Spawn { .. } => {
+            PlanAction::Spawn { .. } => {
                 let zone = self.place();
                 self.highest += 1;
                 self.spawned += 1;
@@ -463,7 +478,7 @@ impl World {
                     },
                 );
             }
-            Action::Stop(label) | Action::Remove { label, .. } => {
+            PlanAction::Stop(label) | PlanAction::Remove { label, .. } => {
                 let number = label.number().unwrap_or_default();
                 prop_assert!(!self.in_a_set(number), "{label} votes and is removed");
                 let origin = self.nodes.get(&number).map(|node| node.origin);
@@ -475,15 +490,15 @@ impl World {
                 );
                 self.nodes.remove(&number);
             }
-            Action::Propose { members, .. } => {
+            PlanAction::Propose { members, .. } => {
                 let numbers = members.iter().filter_map(|member| member.node_id.number());
                 self.pending = Some(numbers.collect());
             }
-            Action::Dismiss(_)
-            | Action::Probe
-            | Action::DestroyKey(_)
-            | Action::Erase(_)
-            | Action::Upgrade(_) => {}
+            PlanAction::Dismiss(_)
+            | PlanAction::Probe
+            | PlanAction::DestroyKey(_)
+            | PlanAction::Erase(_)
+            | PlanAction::Upgrade(_) => {}
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use axolotl_common::NodeId;
 
-use crate::types::text::names;
+use crate::types::text::join_labels;
 
 /// Smallest number of validators that tolerates the loss of one.
 const MIN_FAULT_TOLERANT_VALIDATORS: usize = 4;
@@ -34,7 +34,7 @@ pub(super) fn describe(
         write!(
             f,
             "; deferred until {} votes again or is replaced: the validator set does not grow while a validator is down",
-            names(failed, ", ")
+            join_labels(failed, ", ")
         )?;
     }
     if wanted != have && delay_s > 0 {

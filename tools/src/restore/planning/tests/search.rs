@@ -19,10 +19,10 @@ use rand_chacha::ChaCha8Rng;
 use crate::{
     restore::{
         RestoreArgs,
-        plan::{Disk, Procedure},
-        planning::{self, Plan},
-        sources::{HistorySources, Location},
-        survey::Survey,
+        plan::{Procedure, SurvivingDisk},
+        planning::{self, RestorePlan},
+        sources::{HistorySources, SourceLocation},
+        survey::RestoreSurvey,
     },
     snapshot::disk::DiskState,
 };
@@ -92,7 +92,7 @@ impl ChainCopy {
         height >= self.oldest && self.deciders.get(at) == Some(&chain.deciders[at])
     }
 
-    fn disk(&self, name: String, is_in_site: bool) -> Disk {
+    fn disk(&self, name: String, is_in_site: bool) -> SurvivingDisk {
         let key = Hash::sha256(&self.timeline().0.to_be_bytes());
         let validator = Member {
             node_id: NodeId::numbered(1),
@@ -128,7 +128,7 @@ impl ChainCopy {
             offline_keys: None,
             appointment: None,
         };
-        Disk {
+        SurvivingDisk {
             name,
             is_in_site,
             flaw: None,
@@ -163,23 +163,23 @@ impl World {
         all.chain(&self.superseded).collect()
     }
 
-    fn survey(&self) -> Survey {
+    fn survey(&self) -> RestoreSurvey {
         let named = self.copies().into_iter().enumerate();
-        let mut disks: Vec<Disk> = named
+        let mut disks: Vec<SurvivingDisk> = named
             .map(|(index, copy)| copy.disk(index.to_string(), index == 0 && self.site.is_some()))
             .collect();
         let mut superseded = disks.split_off(disks.len() - self.superseded.len());
         if self.mutant == Mutant::SupersededIgnored {
             superseded.clear();
         }
-        Survey {
+        RestoreSurvey {
             disks,
-            superseded,
-            ..Survey::default()
+            superseded_disks: superseded,
+            ..RestoreSurvey::default()
         }
     }
 
-    fn plan(&self, command: Command) -> anyhow::Result<(Plan, HistorySources)> {
+    fn plan(&self, command: Command) -> anyhow::Result<(RestorePlan, HistorySources)> {
         let named = match &self.site {
             Some(site) if self.mutant == Mutant::RepeatRestarts => {
                 command.timeline.or(Some(site.timeline()))
@@ -196,7 +196,7 @@ impl World {
         let plan = planning::make(&mut survey, &args)
             .inspect_err(|error| println!("{command:?} is refused: {error}"))?;
         if self.mutant == Mutant::OneSource && plan.procedure == Procedure::Restart {
-            survey = Survey::default();
+            survey = RestoreSurvey::default();
         }
         let history = HistorySources::of(&survey, &plan);
         Ok((plan, history))
@@ -274,7 +274,7 @@ impl World {
         let base = latest.timelines.current().first.0.saturating_sub(1);
         let needs_consent = planned.as_ref().map_or_else(
             |error| error.to_string().contains("already restarted"),
-            |(plan, _)| plan.finishes.is_some(),
+            |(plan, _)| plan.earlier_restart.is_some(),
         );
         if needs_consent {
             // Without --height, a command may stand for a base whose disk is gone.
@@ -306,7 +306,7 @@ impl World {
     fn carry_out(
         &mut self,
         command: Command,
-        plan: &Plan,
+        plan: &RestorePlan,
         history: &HistorySources,
     ) -> Result<(), Violation> {
         let copies = self.copies();
@@ -315,7 +315,7 @@ impl World {
         };
         let base = ChainCopy::clone(copies.iter().find(is_end).unwrap());
         check_history(&copies, &base, history)?;
-        let Some(mut epoch) = plan.epoch else {
+        let Some(mut epoch) = plan.new_epoch else {
             return Ok(());
         };
 
@@ -364,14 +364,19 @@ fn check_history(
     let survives = |height: &u64| copies.iter().any(|copy| copy.holds(chain, *height));
     let oldest = (1..=chain.height()).rev().take_while(survives).last();
     let floor = (1..=chain.height()).find(survives);
-    if (oldest, floor) != (Some(history.oldest_block().0), Some(history.floor().0)) {
+    if (oldest, floor)
+        != (
+            Some(history.oldest_block().0),
+            Some(history.lowest_expected_block().0),
+        )
+    {
         return Err(Violation::HistoryLeftOut);
     }
 
     for source in &history.sources {
         let name = match &source.location {
-            Location::SiteDisk { label } => label.as_str(),
-            Location::Directory(path) => path.to_str().unwrap(),
+            SourceLocation::SiteDisk { label } => label.as_str(),
+            SourceLocation::Directory(path) => path.to_str().unwrap(),
             _ => unreachable!("every copy is a disk"),
         };
         let copy = copies[name.parse::<usize>().unwrap()];

@@ -38,9 +38,10 @@ use tokio::{
 };
 
 use crate::engine::{
-    DONE_QUEUE, EngineError, EngineParts, Inbound, PreviousRun, StatusBook, StatusFacts,
+    EngineError, EngineParts, Inbound, PreviousRun, SharedStatusFacts, StatusFacts,
+    WORKER_OUTPUT_QUEUE_CAPACITY,
     runner::Runner,
-    worker::{Done, JOB_QUEUE, Worker},
+    worker::{JOB_QUEUE_CAPACITY, Worker, WorkerOutput},
 };
 
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -91,8 +92,8 @@ pub(super) struct Bench {
     own: Member,
     dir: tempfile::TempDir,
     document: GenesisDocument,
-    book: StatusBook,
-    answers: mpsc::Receiver<Done>,
+    book: SharedStatusFacts,
+    answers: mpsc::Receiver<WorkerOutput>,
     worker: JoinHandle<()>,
     events: mpsc::Receiver<NetworkEvent>,
     network_task: TaskHandle<()>,
@@ -160,7 +161,7 @@ impl Bench {
         assert!(report.damage.is_empty());
         let txpool = TxPool::new(Arc::clone(chain.spec()), TxPoolLimits::default());
         let previous = PreviousRun::read(&data, &log, &chain).unwrap();
-        let book = Arc::new(Mutex::new(StatusFacts::of(&previous, &chain)));
+        let book = Arc::new(Mutex::new(StatusFacts::at_startup(&previous, &chain)));
         let (shown, facts) = (chain.clone(), Arc::clone(&book));
         let (network, mut incoming, network_task) = Network::start(
             NetworkConfig {
@@ -180,10 +181,10 @@ impl Bench {
                     oldest: Height(1),
                     head: Hash(head.hash.0),
                     epoch: head.validators.epoch(),
-                    sealed: facts.sealed,
-                    unfit: facts.unfit,
+                    sealed: facts.sealed_epoch,
+                    unfit: facts.is_unfit,
                     version: String::new(),
-                    highest_vote_of_you: facts.votes.get(peer).cloned(),
+                    highest_vote_of_you: facts.highest_votes.get(peer).cloned(),
                     seal_of_you: facts.seals.get(peer).cloned(),
                 }
             }),
@@ -204,8 +205,8 @@ impl Bench {
                 }
             }
         });
-        let (jobs, queue) = mpsc::channel(JOB_QUEUE);
-        let (done, answers) = mpsc::channel(DONE_QUEUE);
+        let (jobs, queue) = mpsc::channel(JOB_QUEUE_CAPACITY);
+        let (done, answers) = mpsc::channel(WORKER_OUTPUT_QUEUE_CAPACITY);
         let worker = Worker::new(chain.clone(), txpool.clone(), key.public(), done);
         let worker = std::thread::spawn(move || worker.run(queue));
         let parts = EngineParts {
@@ -213,12 +214,12 @@ impl Bench {
             chain,
             txpool,
             log,
-            previous: previous.clone(),
+            previous_run: previous.clone(),
             volume: data.volume_id(),
             network,
             incarnation: data.incarnation(),
-            book: Arc::clone(&book),
-            data,
+            status_facts: Arc::clone(&book),
+            data_dir: data,
             mandate: tokio::sync::watch::channel(axolotl_common::Mandate::default()).1,
             metrics: Default::default(),
         };
@@ -266,7 +267,7 @@ impl Bench {
     /// The process has run for a while.
     pub(super) fn settle(&mut self) {
         let minute = Duration::from_secs(60);
-        self.runner.start = Instant::now().checked_sub(minute).unwrap();
+        self.runner.started_at = Instant::now().checked_sub(minute).unwrap();
     }
 
     pub(super) fn book(&self) -> MutexGuard<'_, StatusFacts> {
@@ -274,14 +275,14 @@ impl Bench {
     }
 
     pub(super) async fn input(&mut self, input: Input) {
-        self.runner.input(input).await.unwrap();
+        self.runner.feed(input).await.unwrap();
     }
 
     /// Handles one thing that happened, or waits for a moment.
     pub(super) async fn turn(&mut self) {
         tokio::select! {
-            Some(done) = self.answers.recv() => self.runner.on_done(done).await.unwrap(),
-            Some(task) = self.runner.tasks.join_next() => self.runner.on_task(task.unwrap()).await.unwrap(),
+            Some(done) = self.answers.recv() => self.runner.on_worker_output(done).await.unwrap(),
+            Some(task) = self.runner.agent_tasks.join_next() => self.runner.on_agent_task_finished(task.unwrap()).await.unwrap(),
             Some(event) = self.events.recv() => self.event(event).await,
             // A poll of timers that are due.
             () = tokio::time::sleep(GLANCE) => {
@@ -300,10 +301,10 @@ impl Bench {
                 token,
                 _charge: Default::default(),
             },
-            NetworkEvent::Connected(peer) => Inbound::Connected(peer),
+            NetworkEvent::Connected(peer) => Inbound::PeerConnected(peer),
             _ => return,
         };
-        self.runner.on_arrivals(vec![inbound]).await.unwrap();
+        self.runner.on_inbound_batch(vec![inbound]).await.unwrap();
     }
 
     /// Executes a directive and returns its answer.
@@ -345,7 +346,7 @@ impl Bench {
         self.runner.on_directive(order, reply).await.unwrap();
         loop {
             let done = timeout(DEADLINE, self.answers.recv()).await.unwrap();
-            if let Err(error) = self.runner.on_done(done.unwrap()).await {
+            if let Err(error) = self.runner.on_worker_output(done.unwrap()).await {
                 return error;
             }
         }

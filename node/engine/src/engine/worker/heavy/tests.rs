@@ -51,7 +51,7 @@ fn a_heavy_transaction_is_set_aside_for_its_own_cost_but_not_for_a_slow_machine(
 
         let mut builder = HeavyBuilder {
             timeout,
-            cpu_time,
+            cpu_time_limit: cpu_time,
             ..HeavyBuilder::default()
         };
         for is_heavy in [false, true] {
@@ -64,7 +64,7 @@ fn a_heavy_transaction_is_set_aside_for_its_own_cost_but_not_for_a_slow_machine(
             requests: Vec::new(),
         };
         let built = builder
-            .build((&chain, &txpool), attributes, tx, &Control::default())
+            .build((&chain, &txpool), attributes, tx, &JobControl::default())
             .unwrap();
         assert_eq!(built.receipts.len(), usize::from(is_included), "{what}");
         assert_eq!(txpool.len(), usize::from(is_kept), "{what}");

@@ -7,7 +7,7 @@ fn the_estimate_settles_at_the_measured_cost_within_its_bounds() {
         for _ in 0..20 {
             cost.record(1_000, Duration::from_millis(measured));
         }
-        assert_eq!(cost.of(1_000).as_millis(), expected);
+        assert_eq!(cost.time_for(1_000).as_millis(), expected);
     }
 }
 
@@ -16,11 +16,11 @@ fn one_slow_block_raises_the_estimate_slightly_and_many_raise_it_to_near_its_max
     let (us, stall) = (Duration::from_micros, Duration::from_secs(5));
     let mut cost = RootCost(us(40));
     cost.record(MIN_SAMPLE_KEYS - 1, stall);
-    assert_eq!(cost.of(1), us(40), "too few keys to tell");
+    assert_eq!(cost.time_for(1), us(40), "too few keys to tell");
     cost.record(1_000, stall);
-    assert_eq!(cost.of(1), us(50));
+    assert_eq!(cost.time_for(1), us(50));
     for _ in 0..7 {
         cost.record(1_000, stall);
     }
-    assert!(cost.of(1) > us(75), "{cost:?}");
+    assert!(cost.time_for(1) > us(75), "{cost:?}");
 }

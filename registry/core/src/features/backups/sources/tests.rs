@@ -8,7 +8,7 @@ use crate::{
     Now,
     cluster::{Cluster, tests::*},
     features::backups::sources,
-    types::{node::NodeRecord, rights::Standing},
+    types::{node::NodeRecord, rights::SeatApproval},
 };
 
 const SECOND: Now = Duration::from_secs(1);
@@ -49,7 +49,7 @@ fn other_owners_nodes_come_after_the_operators_own_leader() {
         let mut record = NodeRecord::of_member(&member(i), i.into());
         record.instance = None;
         if i == 3 {
-            record.standing = Standing::Approved;
+            record.approval = SeatApproval::Approved;
         }
         state.kernel.nodes.apply_record(record, None);
         beat(&mut state, AT, i, 100);

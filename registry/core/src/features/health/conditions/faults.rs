@@ -17,8 +17,8 @@ use crate::{
     features::health::warnings::Warning,
     mutant,
     types::{
-        policy::{Declaration, Policy},
-        text::names,
+        policy::{AlertPolicy, ConditionDeclaration},
+        text::join_labels,
     },
 };
 
@@ -105,9 +105,9 @@ pub struct NodeDetail {
 
 impl ChainFault {
     /// Declares each fault as a condition.
-    pub fn declarations() -> Vec<Declaration> {
-        let (critical, warning) = (Policy::critical, Policy::warning);
-        let not_replaced = warning("AxolotlNodeNotReplaced").after(REPLACEMENT_S);
+    pub fn declarations() -> Vec<ConditionDeclaration> {
+        let (critical, warning) = (AlertPolicy::critical, AlertPolicy::warning);
+        let not_replaced = warning("AxolotlNodeNotReplaced").with_delay_s(REPLACEMENT_S);
         let margin = |voting| QuorumMargin {
             validators: 4,
             voting,
@@ -121,57 +121,57 @@ impl ChainFault {
         vec![
             // A halt has lasted already; the delay lets the nodes report its cause.
             critical("AxolotlChainHalted")
-                .after(3)
-                .of(&Self::Halted(Halt {
+                .with_delay_s(3)
+                .declare(&Self::Halted(Halt {
                     height: Height(25),
                     seconds: 20,
                     advice: None,
                 })),
-            critical("AxolotlQuorumLost").of(&Self::QuorumLost(margin(2))),
-            critical("AxolotlHealingBlocked").of(&Self::HealingBlocked {
+            critical("AxolotlQuorumLost").declare(&Self::QuorumLost(margin(2))),
+            critical("AxolotlHealingBlocked").declare(&Self::HealingBlocked {
                 why: (&Warning::ShutDown).into(),
             }),
             critical("AxolotlMisbehavingValidator")
-                .after(0)
-                .of(&Self::Equivocating(node("it signed two prevotes"))),
-            critical("AxolotlStoreUnavailable").of(&Self::StoreUnavailable {
+                .with_delay_s(0)
+                .declare(&Self::Equivocating(node("it signed two prevotes"))),
+            critical("AxolotlStoreUnavailable").declare(&Self::StoreUnavailable {
                 cause: "timed out".to_owned(),
             }),
             warning("AxolotlNoFailureTolerated")
-                .after(REPLACEMENT_S)
-                .of(&Self::MarginUsedUp(margin(3))),
+                .with_delay_s(REPLACEMENT_S)
+                .declare(&Self::MarginUsedUp(margin(3))),
             warning("AxolotlUpgradeHalted")
                 .fails_strict()
-                .of(&Self::UpgradeHalted {
+                .declare(&Self::UpgradeHalted {
                     why: Notice::new("crashed", "node3: it crashed"),
                 }),
             warning("AxolotlCertificateExpiresSoon")
                 .fails_strict()
-                .of(&Self::CertificateExpired),
+                .declare(&Self::CertificateExpired),
             not_replaced
-                .after(NEW_SEAT_S)
+                .with_delay_s(NEW_SEAT_S)
                 .fails_strict()
-                .of(&Self::SeatsMissing {
+                .declare(&Self::SeatsMissing {
                     voting: 2,
                     target: 4,
                 }),
-            not_replaced.of(&Self::ZoneFailed {
+            not_replaced.declare(&Self::ZoneFailed {
                 zone: zone(),
                 nodes: vec![NodeId::numbered(3), NodeId::numbered(4)],
             }),
-            not_replaced.of(&Self::NodeFailed(node("no heartbeat for 70 s"))),
-            not_replaced.of(&Self::NodeUnreachable(node("only its peers reach it"))),
-            not_replaced.of(&Self::NodeUnfit(node("its log lacks a vote"))),
-            not_replaced.of(&Self::NotVoting(node("its votes are missing"))),
-            Policy::INFO
+            not_replaced.declare(&Self::NodeFailed(node("no heartbeat for 70 s"))),
+            not_replaced.declare(&Self::NodeUnreachable(node("only its peers reach it"))),
+            not_replaced.declare(&Self::NodeUnfit(node("its log lacks a vote"))),
+            not_replaced.declare(&Self::NotVoting(node("its votes are missing"))),
+            AlertPolicy::INFO
                 .fails_check()
-                .of(&Self::NodesMissing { target: 4 }),
-            Policy::INFO.fails_check().of(&Self::Gateway {
+                .declare(&Self::NodesMissing { target: 4 }),
+            AlertPolicy::INFO.fails_check().declare(&Self::Gateway {
                 state: "Gateway http://10.0.0.1:8545: UNREACHABLE".to_owned(),
             }),
-            Policy::INFO
+            AlertPolicy::INFO
                 .fails_strict()
-                .of(&Self::Maintenance { zone: zone() }),
+                .declare(&Self::Maintenance { zone: zone() }),
         ]
     }
 }
@@ -212,7 +212,7 @@ impl fmt::Display for ChainFault {
             Self::ZoneFailed { zone, nodes } => write!(
                 f,
                 "zone {zone}: all its nodes have failed: {}",
-                names(nodes, ", ")
+                join_labels(nodes, ", ")
             ),
             Self::NodeFailed(one)
             | Self::NodeUnreachable(one)

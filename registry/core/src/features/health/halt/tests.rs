@@ -8,13 +8,13 @@ use crate::{
         cluster::disk,
         hand_started::{Site, label},
     },
-    types::{replicas::ControlPlane, rules::Rules},
+    types::{replicas::ControlPlane, rules::ClusterRules},
 };
 
 /// Runs a test on a chain whose blocks stop, with one node on each of these machines.
 fn on_halting_site(machines: &[u8], test: impl FnOnce(&mut Site<'_>)) {
     let mut disk = disk();
-    let mut site = Site::start(&mut disk, Rules::for_validators(4), machines);
+    let mut site = Site::start(&mut disk, ClusterRules::for_validators(4), machines);
     let height = site.status().height;
     site.reports = site
         .running

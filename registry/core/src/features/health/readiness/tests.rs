@@ -16,9 +16,9 @@ use crate::{
         hand_started::{Site, label},
     },
     types::{
-        plan::{Action, SeatChange},
-        replicas::{ControlPlane, MemberHealth, StoreMember},
-        rules::Rules,
+        plan::{PlanAction, SeatChange},
+        replicas::{ControlPlane, EtcdMember, EtcdMemberHealth},
+        rules::ClusterRules,
     },
 };
 
@@ -36,9 +36,9 @@ fn losses(status: &StatusResponse) -> Vec<ZoneLoss> {
 }
 
 fn status_of(validators: &[u8], spares: &[u8], trust: FaultModel) -> StatusResponse {
-    let rules = Rules {
-        trust,
-        ..Rules::for_validators(validators.len())
+    let rules = ClusterRules {
+        recovery_trust: trust,
+        ..ClusterRules::for_validators(validators.len())
     };
     Site::start(&mut disk(), rules, &[validators, spares].concat()).status()
 }
@@ -88,7 +88,7 @@ fn a_recovery_is_promised_only_with_enough_survivors_and_spares() {
 #[test]
 fn a_failed_validator_without_a_spare_blocks_healing_and_uses_up_the_margin() {
     let mut disk = disk();
-    let mut site = Site::start(&mut disk, Rules::for_validators(4), &[1, 2, 3, 4]);
+    let mut site = Site::start(&mut disk, ClusterRules::for_validators(4), &[1, 2, 3, 4]);
     assert_eq!(
         codes(&site.status().readiness.losses[0].reasons),
         ["seats_unfilled"]
@@ -104,7 +104,11 @@ fn a_failed_validator_without_a_spare_blocks_healing_and_uses_up_the_margin() {
 #[test]
 fn replicas_and_etcd_members_are_placed_by_their_hosts() {
     let mut disk = disk();
-    let mut site = Site::start(&mut disk, Rules::for_validators(4), &[1, 1, 2, 3, 2, 3]);
+    let mut site = Site::start(
+        &mut disk,
+        ClusterRules::for_validators(4),
+        &[1, 1, 2, 3, 2, 3],
+    );
     // Machines of the replicas and of etcd; machine 9 has no node, and the member on machine 0 is down.
     let table: [(&[u8], &[u8], ZoneLoss, &str); 6] = [
         (&[], &[], Recovery, "registry_zone_unknown"),
@@ -116,16 +120,16 @@ fn replicas_and_etcd_members_are_placed_by_their_hosts() {
     ];
     for (replicas, store, loss, reason) in table {
         let url = |machine: &u8| format!("https://m{machine}:9443/");
-        let member = |machine: &u8| StoreMember {
+        let member = |machine: &u8| EtcdMember {
             name: machine.to_string(),
             url: url(machine),
-            votes: true,
+            is_voter: true,
             health: if *machine == 0 {
-                MemberHealth::Down {
+                EtcdMemberHealth::Down {
                     cause: String::new(),
                 }
             } else {
-                MemberHealth::Up
+                EtcdMemberHealth::Up
             },
         };
         site.core().monitoring().set_control_plane(ControlPlane {
@@ -136,7 +140,7 @@ fn replicas_and_etcd_members_are_placed_by_their_hosts() {
                     active: false,
                 })
                 .collect(),
-            store: store.iter().map(member).collect(),
+            etcd_members: store.iter().map(member).collect(),
             probed_at: Now::ZERO,
         });
         let status = site.status();
@@ -168,7 +172,11 @@ fn a_registry_that_would_not_act_promises_no_recovery() {
     ];
     for (fault, code) in table {
         let mut disk = disk();
-        let mut site = Site::start(&mut disk, Rules::for_validators(4), &[1, 1, 2, 3, 2, 3]);
+        let mut site = Site::start(
+            &mut disk,
+            ClusterRules::for_validators(4),
+            &[1, 1, 2, 3, 2, 3],
+        );
         fault(&mut site);
         let status = site.status();
         assert_eq!(
@@ -183,7 +191,7 @@ fn a_registry_that_would_not_act_promises_no_recovery() {
 fn a_restarted_registry_waits_for_heartbeats_before_it_reports_a_lost_quorum() {
     let mut disk = disk();
     let mut site =
-        Site::start(&mut disk, Rules::for_validators(4), &[1, 2, 3, 4]).restart_registry();
+        Site::start(&mut disk, ClusterRules::for_validators(4), &[1, 2, 3, 4]).restart_registry();
     site.running.clear();
     for expected in [true, true, true, false] {
         let status = site.status();
@@ -206,16 +214,16 @@ fn a_hand_started_spare_takes_a_seat_from_the_fullest_machine() {
         let mut disk = disk();
         let mut site = Site::start(
             &mut disk,
-            Rules {
+            ClusterRules {
                 spare_nodes,
-                ..Rules::for_validators(4)
+                ..ClusterRules::for_validators(4)
             },
             &[1, 2, 3, 1, 4],
         );
         let (node, by) = (label(4), label(5));
         let actions = site.input(|core, at| core.reconciler().plan(at)).actions;
         assert!(
-            matches!(&actions[..], [Action::Propose { why, .. }] if *why == SeatChange::Moved { node, by }),
+            matches!(&actions[..], [PlanAction::Propose { why, .. }] if *why == SeatChange::Moved { node, by }),
             "{actions:?}"
         );
     }

@@ -1,9 +1,14 @@
 use super::*;
-use crate::{Rules, stored::Stored};
+use crate::{ClusterRules, stored::StoreContents};
 
 #[test]
 fn a_large_back_up_is_reported_before_the_cluster_refuses_it() {
-    let state = KernelState::restored(Stored::default(), &Rules::for_validators(4), 0).unwrap();
+    let state = KernelState::restored(
+        StoreContents::default(),
+        &ClusterRules::for_validators(4),
+        0,
+    )
+    .unwrap();
     assert_eq!(disk_warnings(&state, Now::ZERO, 0, &[]), []);
 
     let warning = DiskWarning::BackupFillsUp {

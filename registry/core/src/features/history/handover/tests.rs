@@ -10,7 +10,7 @@ use crate::{
     Now,
     cluster::{Cluster, tests::*},
     planning,
-    types::node::Leaving,
+    types::node::DepartureKind,
 };
 
 const NOW: Now = Now::from_secs(100);
@@ -28,7 +28,7 @@ fn draining() -> Cluster {
         .get_mut(&NodeId::numbered(5))
         .unwrap()
         .record
-        .leaving = Some(Leaving::Drain);
+        .leaving = Some(DepartureKind::Drain);
     state
 }
 
@@ -39,7 +39,7 @@ fn report(state: &mut Cluster, i: u64) -> &mut Heartbeat {
         .all_mut()
         .get_mut(&NodeId::numbered(i))
         .unwrap();
-    &mut node.live.beat.as_mut().unwrap().1
+    &mut node.volatile.last_heartbeat.as_mut().unwrap().1
 }
 
 #[test]
@@ -51,11 +51,14 @@ fn a_node_that_leaves_runs_until_a_validator_has_its_pool() {
         ..document.first_epoch_record()
     }
     .sign(&document.chain(), &key(99));
-    state.kernel.membership.form(document, next, &mut output());
+    state
+        .kernel
+        .membership
+        .store_genesis(document, next, &mut output());
     let is_stopped = |state: &Cluster| {
         !planning::observe(state, NOW, None)
             .kernel
-            .dismissed
+            .dismissed_nodes
             .is_empty()
     };
     assert!(is_stopped(&state), "earlier releases copy no pool");
@@ -88,7 +91,7 @@ fn only_the_last_holder_of_old_state_is_warned_about() {
         let found = unique_state(
             &state.kernel,
             &NodeId::numbered(5),
-            &state.kernel.verdicts(NOW),
+            &state.kernel.liveness_verdicts(NOW),
         );
         assert_eq!(
             found,

@@ -79,7 +79,7 @@ impl Network {
         };
         self.state.retention = Retention::restored(
             numbers.iter().map(data),
-            self.state.kernel.rules.keep_replaced,
+            self.state.kernel.rules.replaced_data_ttl,
             0,
         );
     }
@@ -104,8 +104,11 @@ impl Network {
     }
 
     fn erased(&self) -> Vec<NodeId> {
-        let places =
-            expiry::kept_places(&self.state, &self.state.kernel.verdicts(self.now), self.now);
+        let places = expiry::kept_places(
+            &self.state,
+            &self.state.kernel.liveness_verdicts(self.now),
+            self.now,
+        );
         let erased = places
             .into_iter()
             .filter(|place| place.step == Some(KeptStep::Erase));
@@ -148,7 +151,7 @@ fn blocks_that_no_running_node_holds_are_missing_and_the_advice_names_a_holder()
 fn only_trusted_and_intact_copies_count() {
     let changes: [(Change, BlockRanges); 4] = [
         (
-            |network| network.record(5).standing = Standing::Undecided,
+            |network| network.record(5).approval = SeatApproval::Undecided,
             blocks(1, 60),
         ),
         (|network| network.beats[4].data_lost = true, blocks(1, 60)),
@@ -283,7 +286,7 @@ fn a_reader_that_is_silent_or_of_no_use_ends_the_promise() {
 #[test]
 fn an_accepted_loss_is_stored_covers_nothing_else_and_ends_when_the_blocks_return() {
     let mut network = Network::replaced();
-    let mut out = Output::new(
+    let mut out = TurnOutput::new(
         Moment {
             now: network.now,
             wall_ms: 0,
@@ -335,7 +338,7 @@ fn expendable_data_yields_one_at_a_time_when_its_own_disk_has_no_room_for_a_node
         network.report_disks(disk, free_mib);
         assert_eq!(network.erased(), erased, "{disk} {free_mib}");
     }
-    let mut out = Output::new(
+    let mut out = TurnOutput::new(
         Moment {
             now: network.now,
             wall_ms: 0,

@@ -13,7 +13,7 @@ use crate::{
         types::{Depth, StoredFloor},
         warnings::HistoryWarning,
     },
-    operator::Operator,
+    operator::OperatorHandler,
 };
 
 const HEAD: u64 = 5_000;
@@ -54,28 +54,33 @@ impl Network {
         self.wait(10);
     }
 
-    fn output(&self) -> Output {
+    fn output(&self) -> TurnOutput {
         let at = Moment {
             now: self.now,
             wall_ms: 0,
         };
-        Output::new(at, 1)
+        TurnOutput::new(at, 1)
     }
 
     /// Reads the floor from the store again, as a start of the registry does.
     fn reload(&mut self) {
-        self.state.floor = Floor::restored(self.stored.floor.clone(), self.stored.nodes.values());
+        self.state.history_floor = Floor::restored(
+            self.stored.history_floor.clone(),
+            self.stored.nodes.values(),
+        );
     }
 
-    fn leave(&mut self, node: u64, how: Leaving) {
+    fn leave(&mut self, node: u64, how: DepartureKind) {
         let timings = self.state.kernel.rules.timings;
         let mut out = self.output();
-        let mut operator = Operator {
+        let mut operator = OperatorHandler {
             cluster: &mut self.state,
-            recovery: &Recovery::new(Stored::default().recovery(), timings),
+            recovery: &Recovery::new(StoreContents::default().recovery(), timings),
             out: &mut out,
         };
-        operator.leave(&NodeId::numbered(node), how).unwrap();
+        operator
+            .drain_or_delete(&NodeId::numbered(node), how)
+            .unwrap();
         self.persist(out);
     }
 
@@ -151,12 +156,12 @@ fn a_full_node_that_the_registry_has_forgotten_counts_until_another_succeeds_it(
 #[test]
 fn only_an_operator_raises_the_floor() {
     let changes: [(Change, bool); 5] = [
-        (|network| network.leave(5, Leaving::Drain), false),
+        (|network| network.leave(5, DepartureKind::Drain), false),
         (
-            |network| network.record(5).standing = Standing::Revoked,
+            |network| network.record(5).approval = SeatApproval::Revoked,
             false,
         ),
-        (|network| network.leave(5, Leaving::Delete), true),
+        (|network| network.leave(5, DepartureKind::Delete), true),
         (|network| network.accept(&blocks(1, 3_999)), true),
         (
             |network| {
@@ -224,7 +229,7 @@ fn a_store_without_a_floor_takes_the_claims_of_its_records() {
         ..network.record(5).clone()
     };
     network.stored.nodes.insert(record.label.clone(), record);
-    network.stored.floor = None;
+    network.stored.history_floor = None;
     network.reload();
 
     network.wait(20);
@@ -233,7 +238,7 @@ fn a_store_without_a_floor_takes_the_claims_of_its_records() {
 
 #[test]
 fn a_restart_keeps_only_full_nodes_that_stood_beside_pruning_ones() {
-    let after_restart = |network: Network| network.stored.floor.unwrap().after_restart();
+    let after_restart = |network: Network| network.stored.history_floor.unwrap().after_restart();
 
     let full_node = [(key(5).public(), Depth::All)];
     assert_eq!(after_restart(Network::mixed(None)).depths, full_node.into());
@@ -269,7 +274,10 @@ fn the_archive_refutes_a_presumed_loss_but_not_an_accepted_one() {
     let mut network = Network::replaced();
     network.accept(&blocks(1, 60));
     let mut out = network.output();
-    network.state.floor.set_loss_presumed(true, &mut out);
+    network
+        .state
+        .history_floor
+        .set_loss_presumed(true, &mut out);
 
     network.archive(31, 100);
     network.wait(10);

@@ -6,21 +6,21 @@ use super::Observer;
 use crate::{
     Now,
     kernel::planner::observed::ValidatorCondition,
-    planning::{Snapshot, decide, tests::world::World},
+    planning::{PlanInput, decide, tests::world::World},
     types::{
         instance::InstanceOrigin,
-        plan::{Action, Need},
-        reason::{Reason, Removal},
+        plan::{PlanAction, SpawnReason},
+        reason::{NodeStateReason, RemovalReason},
     },
 };
 
 /// Four validators, and observers that answer this many reads a second; the first one has not caught up.
-fn observed(world: &World, reads: &[u32], wanted: usize) -> Snapshot {
+fn observed(world: &World, reads: &[u32], wanted: usize) -> PlanInput {
     let mut observed = world.observe();
     for (number, reads) in (5..).zip(reads) {
-        let mut place = observed.kernel.places[0].clone();
+        let mut place = observed.kernel.instances[0].clone();
         (place.label, place.number) = (NodeId::numbered(number), number);
-        (place.origin, place.member) = (InstanceOrigin::Registry, false);
+        (place.origin, place.has_or_gets_seat) = (InstanceOrigin::Registry, false);
         observed.observers.present.push(Observer {
             label: place.label.clone(),
             number,
@@ -28,27 +28,27 @@ fn observed(world: &World, reads: &[u32], wanted: usize) -> Snapshot {
             serves: false,
             reads: *reads,
         });
-        observed.kernel.places.push(place);
+        observed.kernel.instances.push(place);
     }
     observed.observers.wanted = wanted;
     observed
 }
 
-fn actions(world: &World, observed: &Snapshot) -> Vec<Action> {
+fn actions(world: &World, observed: &PlanInput) -> Vec<PlanAction> {
     decide(&world.desired(), observed, world.now).actions
 }
 
 #[test]
 fn missing_observers_are_added_and_idle_ones_go_first() {
     let world = World::new(4, 10, true);
-    let spawn = |have, wanted| Action::Spawn {
-        why: Need::Observers { have, wanted },
+    let spawn = |have, wanted| PlanAction::Spawn {
+        why: SpawnReason::Observers { have, wanted },
     };
-    let remove = |number| Action::Remove {
+    let remove = |number| PlanAction::Remove {
         label: NodeId::numbered(number),
-        why: Removal::Surplus,
+        why: RemovalReason::Surplus,
     };
-    let table: [(&[u32], usize, Vec<Action>); 5] = [
+    let table: [(&[u32], usize, Vec<PlanAction>); 5] = [
         (&[], 0, vec![]),
         (&[], 2, vec![spawn(0, 2), spawn(1, 2)]),
         (&[9, 9], 3, vec![spawn(2, 3)]),
@@ -74,14 +74,14 @@ fn validators_come_first() {
         let mut observed = observed(&world, reads, wanted);
         assert_eq!(actions(&world, &observed).len(), 2);
         observed.kernel.seats[3].condition = ValidatorCondition::Failed {
-            why: Reason::Unheard,
+            why: NodeStateReason::HeartbeatOverdue,
             since: Now::ZERO,
-            votes: false,
+            is_voting: false,
         };
         let planned = actions(&world, &observed);
-        let is_of_observer = |action: &Action| match action {
-            Action::Spawn { why } => matches!(why, Need::Observers { .. }),
-            Action::Remove { .. } => true,
+        let is_of_observer = |action: &PlanAction| match action {
+            PlanAction::Spawn { why } => matches!(why, SpawnReason::Observers { .. }),
+            PlanAction::Remove { .. } => true,
             _ => false,
         };
         assert!(!planned.iter().any(is_of_observer), "{planned:?}");
@@ -92,14 +92,20 @@ fn validators_come_first() {
 fn one_that_is_useless_is_replaced_and_one_with_a_seat_is_left_alone() {
     let world = World::new(4, 10, true);
     let mut observed = observed(&world, &[1, 1], 1);
-    observed.kernel.places[4].useless = Some(Removal::Silent);
+    observed.kernel.instances[4].removal_reason = Some(RemovalReason::Silent);
     let label = NodeId::numbered(5);
-    let why = Removal::Silent;
-    assert_eq!(actions(&world, &observed), [Action::Remove { label, why }]);
-    observed.kernel.places[4].useless = None;
-    observed.kernel.places[4].member = true;
+    let why = RemovalReason::Silent;
+    assert_eq!(
+        actions(&world, &observed),
+        [PlanAction::Remove { label, why }]
+    );
+    observed.kernel.instances[4].removal_reason = None;
+    observed.kernel.instances[4].has_or_gets_seat = true;
     observed.observers.wanted = 0;
     let label = NodeId::numbered(6);
-    let why = Removal::Surplus;
-    assert_eq!(actions(&world, &observed), [Action::Remove { label, why }]);
+    let why = RemovalReason::Surplus;
+    assert_eq!(
+        actions(&world, &observed),
+        [PlanAction::Remove { label, why }]
+    );
 }

@@ -15,8 +15,8 @@ use crate::{
     planning,
     types::{
         instance::{InstanceOrigin, ManagedRecord},
-        plan::{Action, Need, Plan},
-        reason::Removal,
+        plan::{Plan, PlanAction, SpawnReason},
+        reason::RemovalReason,
     },
     views::status,
 };
@@ -28,7 +28,7 @@ fn with_spare(runs_nodes: bool) -> Cluster {
     let mut state = state(4);
     state.kernel.rules.spare_nodes = 1;
     if runs_nodes {
-        state.kernel.fleet.enable();
+        state.kernel.fleet.enable_runtime();
     }
     for number in 1..=5 {
         manage(&mut state, number);
@@ -91,8 +91,8 @@ fn a_stalled_spare_is_replaced() {
         assert_eq!(plan.actions, [], "after {second} s");
     }
     let now = AT + 31 * SECOND;
-    let (label, why) = (NodeId::numbered(5), Removal::Stalled);
-    let removal = Action::Remove {
+    let (label, why) = (NodeId::numbered(5), RemovalReason::Stalled);
+    let removal = PlanAction::Remove {
         label: label.clone(),
         why,
     };
@@ -101,16 +101,16 @@ fn a_stalled_spare_is_replaced() {
         .kernel
         .fleet
         .update(&label, &mut output(), |record| record.removing = Some(why));
-    let why = Need::Spares { have: 0, wanted: 1 };
+    let why = SpawnReason::Spares { have: 0, wanted: 1 };
     let actions = planning::plan(&mut state, now, None).actions;
-    assert_eq!(actions.first(), Some(&Action::Spawn { why }));
+    assert_eq!(actions.first(), Some(&PlanAction::Spawn { why }));
 }
 
 #[test]
 fn a_spare_that_waits_for_its_start_has_not_stalled() {
     let mut state = state(4);
     state.kernel.rules.spare_nodes = 1;
-    state.kernel.fleet.enable();
+    state.kernel.fleet.enable_runtime();
     for number in 1..=4 {
         manage(&mut state, number);
     }
@@ -118,7 +118,7 @@ fn a_spare_that_waits_for_its_start_has_not_stalled() {
     state.kernel.fleet.put(vec![inherited], &mut output());
     for second in [0, 10, 20, 30, 40] {
         let plan = pass(&mut state, AT + second * SECOND, 100, None);
-        let start = Action::Start(NodeId::numbered(5));
+        let start = PlanAction::Start(NodeId::numbered(5));
         assert_eq!(plan.actions, [start], "after {second} s");
     }
 }
@@ -133,7 +133,7 @@ fn a_stalled_spare_that_advances_before_its_removal_is_kept() {
         state
             .kernel
             .feature_requests
-            .stalled
+            .stalled_spares
             .contains(&NodeId::numbered(5))
     );
     let plan = pass(&mut state, AT + 32 * SECOND, 200, Some(200));
@@ -187,7 +187,7 @@ fn spares_leave_the_space_of_one_node_on_a_shared_disk() {
                 });
             });
         }
-        let limits = planning::observe(&state, AT + SECOND, None).spares;
+        let limits = planning::observe(&state, AT + SECOND, None).spare_limits;
         assert_eq!(limits.disk_room, expected, "{free} free");
     }
 }

@@ -15,7 +15,7 @@ use crate::{
         planner::{observed::CandidateStage, permits::Inhibitor},
     },
     planning::{
-        Snapshot, decide,
+        PlanInput, decide,
         tests::{
             world::{Life, World},
             zones::{fullest, zones},
@@ -23,8 +23,8 @@ use crate::{
         },
     },
     types::{
-        plan::{Action, Need, Recovering, SeatChange},
-        reason::{Reason, Removal, Stop},
+        plan::{PlanAction, RecoveryProgress, SeatChange, SpawnReason},
+        reason::{DeliberateStop, NodeStateReason, RemovalReason},
     },
 };
 
@@ -47,13 +47,13 @@ fn ready(world: &World) -> BTreeSet<u64> {
     ready.map(|candidate| candidate.number).collect()
 }
 
-fn actions(world: &World, observed: &Snapshot) -> Vec<Action> {
+fn actions(world: &World, observed: &PlanInput) -> Vec<PlanAction> {
     decide(&world.desired(), observed, world.now).actions
 }
 
-fn spawn(have: usize, wanted: usize) -> Action {
-    let why = Need::Spares { have, wanted };
-    Action::Spawn { why }
+fn spawn(have: usize, wanted: usize) -> PlanAction {
+    let why = SpawnReason::Spares { have, wanted };
+    PlanAction::Spawn { why }
 }
 
 fn upgrade_of(numbers: &[u64]) -> Option<Rollout> {
@@ -77,7 +77,7 @@ fn a_spare_gets_the_seat_before_another_is_added() {
     let planned = world.plan().actions;
     let is_swap = |why: &SeatChange| matches!(why, SeatChange::Replaced { .. });
     assert!(
-        matches!(&planned[..], [Action::Propose { why, .. }] if is_swap(why)),
+        matches!(&planned[..], [PlanAction::Propose { why, .. }] if is_swap(why)),
         "{planned:?}"
     );
     wait(&mut world, 100);
@@ -93,10 +93,10 @@ fn a_recovery_waits_for_no_new_node() {
     }
     world.now += STOP_GRACE;
     let mut observed = world.observe();
-    observed.kernel.recovering = Some(Recovering {
+    observed.kernel.recovery = Some(RecoveryProgress {
         phase: RecoveryPhase::Surveying,
         summary: Notice::default(),
-        locked: Vec::new(),
+        locked_record_members: Vec::new(),
     });
     assert_eq!(actions(&world, &observed), []);
     assert_eq!(ready(&world), [5, 6].into());
@@ -119,14 +119,14 @@ fn scaling_uses_the_spares_and_keeps_their_number() {
 
 #[test]
 fn spares_are_added_when_nothing_is_in_the_way() {
-    type Obstacle = fn(&mut Snapshot);
+    type Obstacle = fn(&mut PlanInput);
     let mut world = World::new(4, 4, false);
     world.rules.spare_nodes = 2;
     let table: [(&str, Obstacle, usize); 9] = [
         ("nothing", |_| {}, 2),
-        ("a small disk", |o| o.spares.disk_room = Some(1), 1),
-        ("a full disk", |o| o.spares.disk_room = Some(0), 0),
-        ("another node", |o| o.kernel.living += 1, 1),
+        ("a small disk", |o| o.spare_limits.disk_room = Some(1), 1),
+        ("a full disk", |o| o.spare_limits.disk_room = Some(0), 0),
+        ("another node", |o| o.kernel.living_node_count += 1, 1),
         (
             "a refusal",
             |o| {
@@ -142,7 +142,7 @@ fn spares_are_added_when_nothing_is_in_the_way() {
             |o| {
                 o.kernel
                     .inhibitors
-                    .push(Inhibitor::SpawnPause { until: Now::MAX })
+                    .push(Inhibitor::SpawnPause { until: Now::MAX });
             },
             0,
         ),
@@ -160,7 +160,7 @@ fn spares_are_added_when_nothing_is_in_the_way() {
             |o| {
                 o.kernel
                     .inhibitors
-                    .push(Inhibitor::Contact { have: 0, needed: 2 })
+                    .push(Inhibitor::Contact { have: 0, needed: 2 });
             },
             0,
         ),
@@ -168,7 +168,7 @@ fn spares_are_added_when_nothing_is_in_the_way() {
     for (what, obstacle, added) in table {
         let mut observed = world.observe();
         obstacle(&mut observed);
-        let expected: Vec<Action> = (0..added).map(|have| spawn(have, 2)).collect();
+        let expected: Vec<PlanAction> = (0..added).map(|have| spawn(have, 2)).collect();
         assert_eq!(actions(&world, &observed), expected, "{what}");
     }
 }
@@ -178,8 +178,11 @@ fn a_stopped_spare_may_return_before_it_is_replaced() {
     let mut world = with_spares(World::new(4, 10, false), 1);
     world.nodes.get_mut(&5).unwrap().life = Life::Stopped { at: world.now };
     let mut observed = world.observe();
-    let (label, why) = (NodeId::numbered(5), Removal::Stopped(Stop::ByHand));
-    let replaced = [spawn(0, 1), Action::Remove { label, why }];
+    let (label, why) = (
+        NodeId::numbered(5),
+        RemovalReason::Stopped(DeliberateStop::ByHand),
+    );
+    let replaced = [spawn(0, 1), PlanAction::Remove { label, why }];
     assert_eq!(actions(&world, &observed), replaced);
     let until = Some(world.now + STOP_GRACE);
     observed
@@ -187,7 +190,7 @@ fn a_stopped_spare_may_return_before_it_is_replaced() {
         .inhibitors
         .extend(until.map(|until| Inhibitor::SpareMayReturn { until }));
     let planned = decide(&world.desired(), &observed, world.now);
-    assert_eq!((planned.actions, planned.next), (vec![], until));
+    assert_eq!((planned.actions, planned.replan_at), (vec![], until));
 }
 
 #[test]
@@ -195,15 +198,27 @@ fn a_ready_spare_is_upgraded_first_and_a_syncing_one_last() {
     let world = with_spares(World::new(4, 10, false), 1);
     let table: [(CandidateStage, &[u64], Option<u64>); 4] = [
         (CandidateStage::Ready, &[4, 5], Some(5)),
-        (CandidateStage::Coming(Reason::Syncing), &[4, 5], Some(4)),
-        (CandidateStage::Coming(Reason::Syncing), &[5], None),
-        (CandidateStage::Coming(Reason::CrashLoop), &[5], Some(5)),
+        (
+            CandidateStage::NotReady(NodeStateReason::Syncing),
+            &[4, 5],
+            Some(4),
+        ),
+        (
+            CandidateStage::NotReady(NodeStateReason::Syncing),
+            &[5],
+            None,
+        ),
+        (
+            CandidateStage::NotReady(NodeStateReason::CrashLoop),
+            &[5],
+            Some(5),
+        ),
     ];
     for (stage, others, next) in table {
         let mut observed = world.observe();
         observed.kernel.candidates[0].stage = stage.clone();
         observed.rollout = upgrade_of(others);
-        let restart = |number| Action::Upgrade(UpgradeStep::Restart(NodeId::numbered(number)));
+        let restart = |number| PlanAction::Upgrade(UpgradeStep::Restart(NodeId::numbered(number)));
         let expected = Vec::from_iter(next.map(restart));
         assert_eq!(actions(&world, &observed), expected, "{stage:?}");
     }
@@ -238,17 +253,17 @@ fn the_next_spare_takes_a_seat_back_to_the_zone_that_lost_one() {
 
 #[test]
 fn a_voting_validator_is_moved_only_at_rest() {
-    type Obstacle = fn(&mut Snapshot);
+    type Obstacle = fn(&mut PlanInput);
     let zones = zones(4);
     let mut world = with_spares(World::in_zones(4, 10, &zones), 1);
     world.nodes.get_mut(&4).unwrap().zone = Some(zones[2].clone());
     world.nodes.get_mut(&5).unwrap().zone = Some(zones[3].clone());
     let table: [(&str, Obstacle, Option<u64>); 9] = [
         ("nothing", |_| {}, Some(4)),
-        ("it leads", |o| o.kernel.seats[3].leads = true, Some(3)),
+        ("it leads", |o| o.kernel.seats[3].is_leader = true, Some(3)),
         (
             "it is an archive",
-            |o| o.kernel.archives = [NodeId::numbered(4)].into(),
+            |o| o.kernel.archive_nodes = [NodeId::numbered(4)].into(),
             Some(3),
         ),
         (
@@ -256,8 +271,12 @@ fn a_voting_validator_is_moved_only_at_rest() {
             |o| o.kernel.seats[3].instance = None,
             Some(3),
         ),
-        ("old reports", |o| o.kernel.seats[0].lately = false, None),
-        ("an upgrade", |o| o.spares.is_upgrading = true, None),
+        (
+            "old reports",
+            |o| o.kernel.seats[0].has_recent_report = false,
+            None,
+        ),
+        ("an upgrade", |o| o.spare_limits.is_upgrading = true, None),
         (
             "no spares are kept",
             |o| o.kernel.rules.spare_nodes = 0,
@@ -265,7 +284,7 @@ fn a_voting_validator_is_moved_only_at_rest() {
         ),
         (
             "the spare lags",
-            |o| o.kernel.candidates[0].stage = CandidateStage::Coming(Reason::Behind),
+            |o| o.kernel.candidates[0].stage = CandidateStage::NotReady(NodeStateReason::Behind),
             None,
         ),
         (
@@ -279,7 +298,7 @@ fn a_voting_validator_is_moved_only_at_rest() {
         obstacle(&mut observed);
         let mut planned = actions(&world, &observed).into_iter();
         let moved = planned.find_map(|action| match action {
-            Action::Propose {
+            PlanAction::Propose {
                 why: SeatChange::Moved { node, .. },
                 ..
             } => node.number(),

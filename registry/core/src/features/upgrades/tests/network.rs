@@ -24,14 +24,14 @@ use crate::{
     inputs::Core,
     kernel::settings::CoreSettings,
     types::{
-        call::{CallError, Signed},
+        call::{CallError, VerifiedCaller},
         effect::{Effect, Moment, Outcome},
         instance::{
-            Capabilities, Crash, Exit, Instance, InstanceOrigin, ListedInstance, RuntimeChange,
-            RuntimeCommand, SpawnSpec,
+            CrashCause, Instance, InstanceExit, InstanceOrigin, ListedInstance,
+            RuntimeCapabilities, RuntimeChange, RuntimeCommand, SpawnSpec,
         },
-        rules::Rules,
-        stored::Stored,
+        rules::ClusterRules,
+        stored::StoreContents,
     },
 };
 
@@ -55,7 +55,7 @@ struct Process {
 
 pub(super) struct Network {
     core: Core,
-    stored: Stored,
+    stored: StoreContents,
     n: u64,
     clock: Now,
     /// When the registry was started.
@@ -93,14 +93,14 @@ fn key(node: u64) -> PublicKey {
 
 fn settings(n: u64) -> CoreSettings {
     CoreSettings {
-        rules: Rules::for_validators(n as usize),
+        rules: ClusterRules::for_validators(n as usize),
         genesis: GenesisTemplate::development(&Timing::default()),
         authority: KeyPair::from_seed(&[99; 32]).into(),
         appointment: None,
     }
 }
 
-fn open(stored: &mut Stored, n: u64, number: u8) -> Core {
+fn open(stored: &mut StoreContents, n: u64, number: u8) -> Core {
     let at = Moment {
         now: Now::ZERO,
         wall_ms: 1_000_000 * u64::from(number),
@@ -109,7 +109,7 @@ fn open(stored: &mut Stored, n: u64, number: u8) -> Core {
     settle(stored, opened)
 }
 
-fn settle<T>(stored: &mut Stored, outcome: Outcome<T>) -> T {
+fn settle<T>(stored: &mut StoreContents, outcome: Outcome<T>) -> T {
     for effect in outcome.effects {
         if let Effect::Persist(write) = effect {
             stored.write(&write).unwrap();
@@ -121,7 +121,7 @@ fn settle<T>(stored: &mut Stored, outcome: Outcome<T>) -> T {
 impl Network {
     /// Starts `n` nodes, and waits until all of them vote.
     pub(super) fn new(n: u64) -> Self {
-        let mut stored = Stored::default();
+        let mut stored = StoreContents::default();
         let mut network = Self {
             core: open(&mut stored, n, 1),
             stored,
@@ -161,7 +161,7 @@ impl Network {
     }
 
     fn meet_runtime(&mut self) {
-        let runtime = Capabilities {
+        let runtime = RuntimeCapabilities {
             starts_nodes: true,
             makes_genesis_nodes: true,
         };
@@ -392,7 +392,7 @@ impl Network {
             },
         };
         self.counter += 1;
-        let signed = Signed {
+        let signed = VerifiedCaller {
             key: key(node),
             counter: self.counter,
         };
@@ -459,7 +459,7 @@ serde_json::from_value(found).unwrap()
             proposal_faults: Vec::new(),
             evidence: Vec::new(),
         };
-        let signed = Signed {
+        let signed = VerifiedCaller {
             key: key(node),
             counter: self.counter,
         };
@@ -485,7 +485,7 @@ serde_json::from_value(found).unwrap()
                 assert!(may_stop || bears, "node{node} is stopped");
                 self.away.insert(node);
                 assert_eq!(self.away.len(), 1, "away by choice: {:?}", self.away);
-                self.end(node, Exit::Clean);
+                self.end(node, InstanceExit::Clean);
             }
             other => panic!("nothing else is to be done: {other:?}"),
         }
@@ -526,10 +526,13 @@ serde_json::from_value(found).unwrap()
 
     /// Ends the process of a node with an error.
     pub(super) fn crash(&mut self, node: u64) {
-        self.end(node, Exit::Crash(Crash::ExitCode { status: 1 }));
+        self.end(
+            node,
+            InstanceExit::Crash(CrashCause::ExitCode { status: 1 }),
+        );
     }
 
-    fn end(&mut self, node: u64, exit: Exit) {
+    fn end(&mut self, node: u64, exit: InstanceExit) {
         if let Some(process) = self.processes.remove(&node) {
             let Instance { node, token, .. } = process.instance;
             let change = RuntimeChange::Ended { node, token, exit };

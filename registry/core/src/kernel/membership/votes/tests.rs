@@ -79,28 +79,28 @@ fn reports(n: u8, missed: Missed<'_>) -> Vec<(u8, Vec<VoteReport>)> {
 fn judged(
     set: &ValidatorSet,
     reports: &[(u8, Vec<VoteReport>)],
-    known: &BTreeMap<PublicKey, Silence>,
-) -> BTreeMap<PublicKey, Silence> {
+    known: &BTreeMap<PublicKey, VoteSilence>,
+) -> BTreeMap<PublicKey, VoteSilence> {
     let labels: Vec<NodeId> = reports
         .iter()
         .map(|(i, _)| NodeId::numbered((*i).into()))
         .collect();
-    let reporters: Vec<Reporter<'_>> = reports
+    let reporters: Vec<VoteReporter<'_>> = reports
         .iter()
         .zip(&labels)
-        .map(|((i, votes), label)| Reporter {
+        .map(|((i, votes), label)| VoteReporter {
             label,
             key: key(*i),
-            leads: *i == 1,
+            is_leader: *i == 1,
             head: HEAD,
-            at: at(50),
+            reported_at: at(50),
             votes,
         })
         .collect();
-    judge(set, &reporters, known, at(50))
+    find_silent_members(set, &reporters, known, at(50))
 }
 
-fn numbers(silences: &BTreeMap<PublicKey, Silence>) -> Vec<u8> {
+fn numbers(silences: &BTreeMap<PublicKey, VoteSilence>) -> Vec<u8> {
     let mut numbers: Vec<u8> = (1..=20)
         .filter(|i| silences.contains_key(&key(*i)))
         .collect();
@@ -310,12 +310,12 @@ fn a_member_stays_silent_until_enough_others_receive_its_votes_again() {
     let set = set(4, QuorumRule::Byzantine);
     let known = BTreeMap::from([(
         key(4),
-        Silence {
-            since: at(10),
-            height: Height(80),
-            last_vote: at(1),
+        VoteSilence {
+            detected_at: at(10),
+            last_vote_height: Height(80),
+            last_vote_at: at(1),
             reporters: vec![NodeId::numbered(2), NodeId::numbered(3)],
-            behind: 7,
+            missed_heights: 7,
             is_confirmed: true,
         },
     )]);
@@ -336,19 +336,25 @@ fn a_member_stays_silent_until_enough_others_receive_its_votes_again() {
     }
     let silences = judged(&set, &reports(4, &[(2, &[4]), (3, &[4])]), &known);
     let silence = &silences[&key(4)];
-    assert!(silence.is_confirmed && silence.behind == 10, "{silence:?}");
-    assert_eq!((silence.since, silence.height), (at(10), Height(90)));
-    assert_eq!(silence.last_vote, at(41));
+    assert!(
+        silence.is_confirmed && silence.missed_heights == 10,
+        "{silence:?}"
+    );
+    assert_eq!(
+        (silence.detected_at, silence.last_vote_height),
+        (at(10), Height(90))
+    );
+    assert_eq!(silence.last_vote_at, at(41));
 }
 
 #[test]
 fn the_not_voting_symptom_names_the_reporters_and_the_age_of_the_last_vote() {
-    let silence = Silence {
-        since: at(10),
-        height: Height(80),
-        last_vote: at(1),
+    let silence = VoteSilence {
+        detected_at: at(10),
+        last_vote_height: Height(80),
+        last_vote_at: at(1),
         reporters: vec![NodeId::numbered(2), NodeId::numbered(3)],
-        behind: 7,
+        missed_heights: 7,
         is_confirmed: true,
     };
     let symptom = silence.symptom(at(13));

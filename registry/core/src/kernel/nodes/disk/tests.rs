@@ -34,9 +34,9 @@ impl Disk {
             },
             context: DiskContext {
                 window: 6 * HOUR,
-                limit: None,
+                data_limit_bytes: None,
                 is_fetching: false,
-                neighbour_growth: None,
+                neighbour_bytes_per_day: None,
             },
         }
     }
@@ -146,7 +146,7 @@ fn recurring_large_steps_count_as_growth() {
 fn the_forecast_is_the_earlier_of_a_full_disk_and_reaching_the_data_limit() {
     for (neighbours, days) in [(0, 25), (4, 10)] {
         let mut disk = Disk::new();
-        disk.context.limit = Some(56 * GB);
+        disk.context.data_limit_bytes = Some(56 * GB);
         disk.run(HOUR, |disk| {
             disk.write(STEP);
             disk.resources.disk_free_bytes -= neighbours * STEP;
@@ -166,12 +166,12 @@ fn other_programs_on_a_shared_disk_cause_a_warning_only_a_day_ahead() {
     ];
     for (case, nodes, others, is_filling) in table {
         let mut disk = Disk::new();
-        disk.context.neighbour_growth = nodes.map(|steps: u64| steps * 1_440 * STEP);
+        disk.context.neighbour_bytes_per_day = nodes.map(|steps: u64| steps * 1_440 * STEP);
         disk.run(HOUR, |disk| {
             disk.write(STEP);
             disk.resources.disk_free_bytes -= others * STEP;
         });
-        assert_eq!(disk.trend.is_filling(), is_filling, "{case}");
+        assert_eq!(disk.trend.will_be_full_soon(), is_filling, "{case}");
     }
 }
 
@@ -193,7 +193,7 @@ fn the_disk_warning_starts_below_seven_days_and_ends_only_above_nine() {
         disk.run(BEAT, |disk| {
             disk.resources.disk_free_bytes = days * 1_440 * STEP;
         });
-        assert_eq!(disk.trend.is_filling(), is_filling, "{days} days");
+        assert_eq!(disk.trend.will_be_full_soon(), is_filling, "{days} days");
     }
 }
 
@@ -216,6 +216,10 @@ fn the_data_limit_caps_free_and_total_space_if_it_is_smaller_than_the_disk() {
         (Some(200 * GB), (50 * GB, 100 * GB)),
     ];
     for (limit, expected) in table {
-        assert_eq!(space(&resources, limit), expected, "{limit:?}");
+        assert_eq!(
+            free_and_total_bytes(&resources, limit),
+            expected,
+            "{limit:?}"
+        );
     }
 }

@@ -4,7 +4,7 @@ use axolotl_common::{KeyPair, Member, VolumeId};
 use proptest::prelude::*;
 
 use super::*;
-use crate::types::reason::Stop;
+use crate::types::reason::DeliberateStop;
 
 const RULE: QuorumRule = QuorumRule::Byzantine;
 
@@ -22,36 +22,40 @@ fn seat(zone: Zone, condition: ValidatorCondition) -> Seat {
         number: 1,
         zone: Some(zone),
         condition,
-        leads: false,
-        heard: None,
-        lately: true,
-        catches_up: false,
-        silence: None,
-        running: Some(true),
+        is_leader: false,
+        last_seen_at: None,
+        has_recent_report: true,
+        is_catching_up: false,
+        lost_votes: None,
+        is_instance_running: Some(true),
         instance: None,
     }
 }
 
-fn failed(why: Reason) -> ValidatorCondition {
+fn failed(why: NodeStateReason) -> ValidatorCondition {
     ValidatorCondition::Failed {
         why,
         since: Duration::ZERO,
-        votes: false,
+        is_voting: false,
     }
 }
 
 /// Returns the best of so many zones for one more validator.
 fn best(seats: &[Seat], zones: usize, wanted: usize) -> usize {
-    let occupancy = Occupancy::of(seats, RULE, wanted);
+    let occupancy = ZoneOccupancy::of(seats, RULE, wanted);
     let rank = |number: &usize| occupancy.rank(Some(&zone(*number)));
     (0..zones).min_by_key(rank).unwrap()
 }
 
 #[test]
 fn a_replacement_goes_where_a_validator_was_lost_unless_the_zone_is_silent() {
-    let crashed = || failed(Reason::CrashLoop);
-    let stopped = || failed(Reason::Stopped { how: Stop::ByHand });
-    let silent = || failed(Reason::Unheard);
+    let crashed = || failed(NodeStateReason::CrashLoop);
+    let stopped = || {
+        failed(NodeStateReason::Stopped {
+            how: DeliberateStop::ByHand,
+        })
+    };
+    let silent = || failed(NodeStateReason::HeartbeatOverdue);
     let live = || ValidatorCondition::Live;
     let table = [
         (vec![live(), live(), crashed(), live()], 2),
@@ -88,8 +92,8 @@ proptest! {
             let next = best(&seats, zones, n);
             seats.push(seat(zone(next), ValidatorCondition::Live));
         }
-        let occupancy = Occupancy::of(&seats, RULE, n);
-        let held = (0..zones).map(|number| occupancy.staying(Some(&zone(number))));
+        let occupancy = ZoneOccupancy::of(&seats, RULE, n);
+        let held = (0..zones).map(|number| occupancy.staying_in(Some(&zone(number))));
         let held: Vec<usize> = held.collect();
         let (least, most) = (held.iter().min().unwrap(), held.iter().max().unwrap());
         prop_assert!(most - least <= 1, "{held:?}");

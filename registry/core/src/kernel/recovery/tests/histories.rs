@@ -44,15 +44,15 @@ fn history(seed: u64) -> (Epoch, usize) {
         world.turn(node, true);
     }
     let whole = |world: &World| {
-        world.memory.ledger.intent.is_none()
+        world.memory.ballot_state.intent.is_none()
             && world.signed.is_none()
             && world.unsealed() >= world.set().quorum()
     };
     assert!(
         world.until(400, whole),
         "seed {seed}: {:?} {:?}",
-        world.memory.ledger,
-        world.registry.shown()
+        world.memory.ballot_state,
+        world.registry.status()
     );
     (world.in_force, world.records.len())
 }

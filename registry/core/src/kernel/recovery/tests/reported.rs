@@ -10,12 +10,12 @@ use super::{
     take_over::ACCEPT,
     world::{CHAIN, World, key, public},
 };
-use crate::kernel::recovery::{Epochs, answers::Answers};
+use crate::kernel::recovery::{KnownEpochs, answers::CollectedAnswers};
 
 /// Runs a recovery to its end, and returns the record.
 fn recover(world: &mut World) -> SignedRecord {
     let recovered = world.until(200, |world| world.in_force > Epoch(0));
-    assert!(recovered, "{:?}", world.registry.shown());
+    assert!(recovered, "{:?}", world.registry.status());
     world.records[&world.in_force].clone()
 }
 
@@ -30,19 +30,22 @@ fn report(record: &SignedRecord) -> RecoveryAnswer {
 fn a_nodes_staged_draft_is_kept_once_it_reports_a_record_that_gives_it_a_seat() {
     let (mut world, old) = (lost(4, 2), World::new(4));
     let record = recover(&mut world);
-    let mut answers = Answers::default();
+    let mut answers = CollectedAnswers::default();
     let met = world.memory.starts[0];
     for (mut answer, heard) in [(RecoveryAnswer::default(), false), (report(&record), true)] {
         answer.newest_registry_start = Some(met);
         answer.staged.clone_from(&world.nodes[&7].staged);
         assert_eq!(
-            answers.take(&old.epochs(), public(7), answer, None, old.now),
+            answers.on_answer(&old.epochs(), public(7), answer, None, old.now),
             []
         );
         let said = answers.of(&public(7)).unwrap();
-        assert_eq!((said.met, said.staged.is_some()), (Some(met), heard));
+        assert_eq!(
+            (said.accepted_start, said.staged_draft.is_some()),
+            (Some(met), heard)
+        );
     }
-    assert_eq!(answers.learned(&old.epochs()), Some(record));
+    assert_eq!(answers.take_learned_record(&old.epochs()), Some(record));
 }
 
 #[test]
@@ -57,9 +60,9 @@ fn a_record_that_cannot_be_verified_holds_up_a_recovery_only_if_a_validator_repo
             let answer = report(&unacknowledged);
             world
                 .registry
-                .take(&old.epochs(), public(reporter), answer, None, world.now);
+                .on_answer(&old.epochs(), public(reporter), answer, None, world.now);
             let recovered = world.until(200, |world| world.in_force > Epoch(0));
-            assert_eq!(recovered, recovers, "{:?}", world.registry.shown());
+            assert_eq!(recovered, recovers, "{:?}", world.registry.status());
             assert_eq!(world.nodes[&2].sealed.is_some(), recovers);
         }
     }
@@ -78,14 +81,14 @@ fn a_forced_record_needs_the_consent_of_the_offline_keys() {
             threshold: 1,
         }),
     };
-    let epochs = Epochs {
+    let epochs = KnownEpochs {
         authorities: &authorities,
         ..old.epochs()
     };
-    assert!(!epochs.proves(&forced));
+    assert!(!epochs.is_proven_by_validators(&forced));
     let loss = Decision::DataLoss { epoch: Epoch(0) };
     forced.approvals = vec![Approval::new(&CHAIN, &loss, &key(201))];
-    assert!(epochs.proves(&forced));
+    assert!(epochs.is_proven_by_validators(&forced));
 }
 
 #[test]
@@ -100,10 +103,13 @@ fn a_padded_record_is_not_stored() {
     for (reporter, record, holds_up) in
         [(9, &record, false), (1, &record, true), (1, &forged, false)]
     {
-        let (mut answers, reporter) = (Answers::default(), public(reporter));
-        answers.take(&old.epochs(), reporter, report(record), None, old.now);
-        assert_eq!(answers.learned(&old.epochs()), None);
-        assert_eq!(answers.unverified(&reporter, Epoch(0)).is_some(), holds_up);
+        let (mut answers, reporter) = (CollectedAnswers::default(), public(reporter));
+        answers.on_answer(&old.epochs(), reporter, report(record), None, old.now);
+        assert_eq!(answers.take_learned_record(&old.epochs()), None);
+        assert_eq!(
+            answers.unverified_epoch(&reporter, Epoch(0)).is_some(),
+            holds_up
+        );
     }
 }
 
@@ -114,7 +120,7 @@ fn a_new_member_of_the_planned_record_in_a_locked_block_counts_as_a_survivor() {
     // Two learners are too few; the planner starts a third for these seats.
     assert!(!world.until(100, |world| world.in_force > Epoch(0)));
     assert_eq!(
-        world.registry.locked_members(&world.seen()),
+        world.registry.members_of_locked_record(&world.seen()),
         [1, 7, 3, 4].map(public)
     );
     world.turn(5, true);
@@ -138,7 +144,7 @@ fn a_record_that_one_survivor_falsely_reports_in_its_locked_block_is_not_stored(
     let mut world = lost(4, 2);
     world.lock_on_record(1, &[1]);
     world.carried = None;
-    assert!(!world.until(200, |world| world.epochs().newest() > Epoch(0)));
+    assert!(!world.until(200, |world| world.epochs().highest_signed() > Epoch(0)));
     assert!(world.nodes[&1].staged.is_some());
 }
 

@@ -9,7 +9,7 @@ use axolotl_common::{
 
 use super::world::{World, public};
 use crate::{
-    kernel::recovery::{Epochs, answers::AnswerFault, machine::Recovery},
+    kernel::recovery::{KnownEpochs, answers::AnswerFault, machine::Recovery},
     types::refusal::RecoveryRefusal,
 };
 
@@ -76,7 +76,7 @@ fn a_recovery_completes_if_a_survivor_fails_at_any_step_and_later_returns() {
         assert!(
             world.until(200, |world| world.in_force > Epoch(0)),
             "loss after write {at}: {:?}",
-            world.registry.shown()
+            world.registry.status()
         );
         assert_eq!(world.records.len(), 1);
     }
@@ -90,7 +90,7 @@ fn a_draft_is_replaced_when_one_of_its_new_members_is_revoked() {
     world.turn(5, true);
     world.nodes.get_mut(&7).unwrap().revoked = true;
     let recovered = world.until(120, |world| world.in_force > Epoch(0));
-    assert!(recovered, "{:?}", world.registry.shown());
+    assert!(recovered, "{:?}", world.registry.status());
     let seats = [5, 7, 8].map(|seed| world.set().contains(&public(seed)));
     assert_eq!(seats, [true, false, true]);
 }
@@ -108,7 +108,7 @@ fn nodes_that_accepted_the_registry_as_learners_count_towards_a_second_recovery(
     assert!(
         world.until(120, |world| world.in_force > first),
         "{:?}",
-        world.registry.shown()
+        world.registry.status()
     );
 }
 
@@ -116,14 +116,18 @@ fn nodes_that_accepted_the_registry_as_learners_count_towards_a_second_recovery(
 fn a_returning_quorum_cancels_the_recovery_and_a_sealed_member_gets_a_new_epoch() {
     // Before the seal nothing happened.
     let mut world = lost(4, 2);
-    assert!(world.until(120, |world| world.memory.ledger.intent.is_some()));
+    assert!(world.until(120, |world| world.memory.ballot_state.intent.is_some()));
     world.turn(3, true);
-    assert!(world.until(20, |world| world.memory.ledger.intent.is_none()));
+    assert!(world.until(20, |world| world.memory.ballot_state.intent.is_none()));
     assert!(world.nodes.values().all(|node| node.sealed.is_none()));
     // With one sealed, three others are a quorum: a planned record heals the one.
     let mut world = lost(4, 2);
     assert!(world.until(120, |world| {
-        world.memory.ledger.intent.is_some_and(|i| i.sealing)
+        world
+            .memory
+            .ballot_state
+            .intent
+            .is_some_and(|i| i.has_ordered_seal)
     }));
     for seed in [5, 6, 7, 8] {
         world.turn(seed, false);
@@ -154,7 +158,7 @@ fn the_registry_introduces_itself_again_to_nodes_whose_answer_was_lost() {
         world.turn(seed, up);
     }
     let recovered = world.until(120, |world| world.in_force > Epoch(0));
-    assert!(recovered, "{:?}", world.registry.shown());
+    assert!(recovered, "{:?}", world.registry.status());
 }
 
 #[test]
@@ -162,15 +166,15 @@ fn a_report_of_an_undecided_height_is_shown_until_the_block_arrives_or_it_expire
     let mut world = World::new(4);
     // All are at height 9.
     for (height, shown) in [(9, false), (10, true), (9, true)] {
-        world.registry.report(Height(height), world.now);
+        world.registry.on_stall_report(Height(height), world.now);
         world.tick();
-        assert_eq!(world.registry.shown().is_some(), shown, "height {height}");
+        assert_eq!(world.registry.status().is_some(), shown, "height {height}");
     }
-    world.registry.report(Height(10), world.now);
+    world.registry.on_stall_report(Height(10), world.now);
     for _ in 0..80 {
         world.tick();
     }
-    assert_eq!(world.registry.shown(), None);
+    assert_eq!(world.registry.status(), None);
     assert_eq!(world.writes, 0);
 }
 
@@ -182,8 +186,8 @@ fn an_outdated_copy_of_the_store_is_refused_and_opens_no_recovery() {
     world.tick();
     world.memory = copy;
     world.restart(9);
-    assert!(!world.until(120, |world| world.memory.ledger.intent.is_some()));
-    let shown = world.registry.shown().expect("it says why");
+    assert!(!world.until(120, |world| world.memory.ballot_state.intent.is_some()));
+    let shown = world.registry.status().expect("it says why");
     assert_eq!(shown.summary.code, "refused");
     let word = RecoverRequest {
         take_over: true,
@@ -208,7 +212,7 @@ fn accepting_data_loss_is_refused_unless_too_few_validators_survive() {
     world.tick();
     assert!(matches!(
         world.recover(&word(0)),
-        Err(RecoveryRefusal::ConditionHolds { .. })
+        Err(RecoveryRefusal::RecoveryIsAutomatic { .. })
     ));
     let mut world = lost(4, 3);
     world.tick();
@@ -224,13 +228,13 @@ fn accepting_data_loss_is_refused_unless_too_few_validators_survive() {
     ));
     assert_eq!(
         world.recover(&RecoverRequest::default()),
-        Err(RecoveryRefusal::OneThing)
+        Err(RecoveryRefusal::NotExactlyOneDecision)
     );
     assert_eq!(world.recover(&word(0)), Ok(()));
     assert!(
         world.until(120, |world| world.in_force > Epoch(0)),
         "{:?}",
-        world.registry.shown()
+        world.registry.status()
     );
 }
 
@@ -286,14 +290,14 @@ fn a_cloned_store_that_fewer_than_a_quorum_have_accepted_opens_no_recovery() {
     let mut world = lost(4, 2);
     let original = world.memory.clone();
     world.restart(9);
-    assert!(!world.until(120, |world| world.memory.ledger.intent.is_some()));
-    let shown = world.registry.shown().expect("it says why");
+    assert!(!world.until(120, |world| world.memory.ballot_state.intent.is_some()));
+    let shown = world.registry.status().expect("it says why");
     assert_eq!(shown.summary.code, "unmet");
     assert_eq!(shown.summary.field("met"), Some(&2.into()));
     // The survivors obey the original no more either: an operator has to say which one lives.
     world.swap(&original);
-    assert!(!world.until(120, |world| world.memory.ledger.intent.is_some()));
-    let shown = world.registry.shown().expect("it says why");
+    assert!(!world.until(120, |world| world.memory.ballot_state.intent.is_some()));
+    let shown = world.registry.status().expect("it says why");
     assert_eq!(shown.summary.code, "refused");
 }
 
@@ -311,7 +315,7 @@ fn a_lease_shows_which_store_is_the_newest() {
         world.tick();
         world.in_force > Epoch(0)
     });
-    assert!(recovers, "{:?}", world.registry.shown());
+    assert!(recovers, "{:?}", world.registry.status());
     world.swap(&copy);
     assert_eq!(world.registry.read_lease(Some(&set), named), None);
 }
@@ -330,7 +334,7 @@ fn an_unknown_ballot_in_the_lease_is_shown_while_a_quorum_lives() {
     let set = world.set();
     assert_eq!(world.registry.read_lease(Some(&set), unknown), None);
     world.tick();
-    let shown = world.registry.shown().expect("it says so");
+    let shown = world.registry.status().expect("it says so");
     assert_eq!(shown.summary.code, "newer_store");
     let word = RecoverRequest {
         take_over: true,
@@ -340,8 +344,8 @@ fn an_unknown_ballot_in_the_lease_is_shown_while_a_quorum_lives() {
     let own = world.registry.read_lease(Some(&set), unknown);
     assert!(own.is_some());
     world.registry.read_lease(Some(&set), own);
-    let settled = world.until(20, |world| world.registry.shown().is_none());
-    assert!(settled, "{:?}", world.registry.shown());
+    let settled = world.until(20, |world| world.registry.status().is_none());
+    assert!(settled, "{:?}", world.registry.status());
 }
 
 #[test]
@@ -352,7 +356,7 @@ fn the_status_reports_that_nobody_answers_when_all_validators_are_lost() {
         for _ in 0..30 {
             world.tick();
         }
-        let shown = world.registry.shown().expect("it says why");
+        let shown = world.registry.status().expect("it says why");
         assert_eq!(shown.summary.code, "nobody_answers");
         world.restart(9);
     }
@@ -378,7 +382,7 @@ fn a_takeover_reuses_the_draft_that_the_lost_registry_had_staged() {
         }
         world.crash = Some((writes, false));
         assert!(world.until(120, |world| world.crashes == 1));
-        let ballot = world.memory.ledger.newest();
+        let ballot = world.memory.ballot_state.newest();
         world.forget_records();
         world.swap(&copy);
         world.restart(9);
@@ -391,7 +395,7 @@ fn a_takeover_reuses_the_draft_that_the_lost_registry_had_staged() {
         assert!(
             world.until(120, |world| world.in_force > Epoch(0)),
             "{:?}",
-            world.registry.shown()
+            world.registry.status()
         );
         let handover = world.records[&Epoch(1)].record.handover.clone().unwrap();
         assert_eq!(
@@ -430,7 +434,7 @@ fn a_ballot_discovered_after_a_takeover_is_shown_and_needs_another_takeover() {
     world.promise(1, other);
     assert_eq!(world.recover(&word), Ok(()));
     world.until(10, |world| world.in_force > Epoch(0));
-    let shown = world.registry.shown().expect("it says why");
+    let shown = world.registry.status().expect("it says why");
     assert_eq!(shown.summary.code, "unknown_ballot");
     // The directive is sent again, now that it is known.
     assert_eq!(world.recover(&word), Ok(()));
@@ -460,7 +464,7 @@ fn observers_that_never_answer_hold_up_no_recovery() {
         world.turn(seed, up);
     }
     let recovered = world.until(120, |world| world.in_force > Epoch(0));
-    assert!(recovered, "{:?}", world.registry.shown());
+    assert!(recovered, "{:?}", world.registry.status());
 }
 
 #[test]
@@ -485,7 +489,7 @@ fn accepted_data_loss_keeps_a_staged_block_whose_lock_is_lost() {
 fn only_the_genesis_block_needs_no_certificate() {
     const ORIGIN: u64 = 5 << 32;
     let world = World::new(4);
-    let epochs = Epochs {
+    let epochs = KnownEpochs {
         origin: Origin::at(Height(ORIGIN)),
         ..world.epochs()
     };
@@ -504,10 +508,10 @@ fn only_the_genesis_block_needs_no_certificate() {
             ..RecoveryAnswer::default()
         };
         let mut registry = world.registry.clone();
-        registry.take(&epochs, public(1), answer, None, world.now)
+        registry.on_answer(&epochs, public(1), answer, None, world.now)
     };
     assert_eq!(faults(ORIGIN), []);
     for head in [0, ORIGIN - 1, ORIGIN + 1] {
-        assert_eq!(faults(head), [AnswerFault::NotFinal], "{head}");
+        assert_eq!(faults(head), [AnswerFault::HeadNotFinal], "{head}");
     }
 }

@@ -52,7 +52,7 @@ fn a_registry_on_an_outdated_store_writes_nothing_without_a_takeover() {
     let (mut world, _) = restored();
     let before = world.writes;
     assert!(!world.until(120, |world| world.writes > before));
-    let shown = world.registry.shown().expect("it says why");
+    let shown = world.registry.status().expect("it says why");
     assert!(shown.summary.code == "unknown_ballot", "{shown:?}");
 }
 
@@ -63,7 +63,14 @@ fn a_registry_that_restarts_during_a_takeover_waits_for_a_quorum_again() {
     assert_eq!(world.recover(&TAKE_OVER), Ok(()));
     world.crash = Some((world.writes + 1, false));
     world.tick();
-    assert!(world.crashes == 1 && world.memory.ledger.intent.is_some_and(|i| i.sealing));
+    assert!(
+        world.crashes == 1
+            && world
+                .memory
+                .ballot_state
+                .intent
+                .is_some_and(|i| i.has_ordered_seal)
+    );
     // 2, the only one that knows of the draft, is gone: the others could make another one of this number.
     world.turn(2, false);
     for seed in [7, 8] {
@@ -71,12 +78,12 @@ fn a_registry_that_restarts_during_a_takeover_waits_for_a_quorum_again() {
     }
     world.restart(10);
     assert!(!world.until(200, recovered));
-    let shown = world.registry.shown().expect("it says why");
+    let shown = world.registry.status().expect("it says why");
     assert_eq!(shown.summary.field("needed"), Some(&3.into()));
     for seed in [1, 2, 5] {
         world.turn(seed, true);
     }
-    assert!(world.until(200, recovered), "{:?}", world.registry.shown());
+    assert!(world.until(200, recovered), "{:?}", world.registry.status());
     assert_eq!(world.records[&Epoch(1)].record, draft);
 }
 
@@ -128,7 +135,7 @@ fn accepting_data_loss_replaces_a_staged_draft_that_a_takeover_cannot_complete()
         "1, 5 and 6 would have to stage it"
     );
     assert_eq!(world.recover(&ACCEPT), Ok(()));
-    assert!(world.until(200, recovered), "{:?}", world.registry.shown());
+    assert!(world.until(200, recovered), "{:?}", world.registry.status());
     assert_eq!(world.records[&Epoch(1)].record.kind, RecordKind::Forced);
 }
 
@@ -143,7 +150,7 @@ fn a_takeover_ends_without_a_recovery_record_if_an_unsealed_quorum_returns() {
     let two = world.nodes.get_mut(&2).unwrap();
     two.staged = None;
     world.turn(1, true);
-    assert!(world.until(200, recovered), "{:?}", world.registry.shown());
+    assert!(world.until(200, recovered), "{:?}", world.registry.status());
     assert!(world.records.is_empty(), "no recovery record");
 }
 
@@ -157,8 +164,8 @@ fn an_unverifiable_staged_draft_blocks_a_takeover_until_data_loss_is_accepted() 
     world.tick();
     assert_eq!(world.recover(&TAKE_OVER), Ok(()));
     assert!(!world.until(100, |world| world.nodes[&3].staged.is_some()));
-    let summary = world.registry.shown().unwrap().summary.clone();
+    let summary = world.registry.status().unwrap().summary.clone();
     assert_eq!(summary.data.unwrap()["lack"]["code"], "unknown_record");
     assert_eq!(world.recover(&ACCEPT), Ok(()));
-    assert!(world.until(200, recovered), "{:?}", world.registry.shown());
+    assert!(world.until(200, recovered), "{:?}", world.registry.status());
 }

@@ -21,7 +21,7 @@ use axolotl_common::{
 use crate::{
     Now,
     kernel::recovery::{
-        ClusterView, Epochs, NodeView, RecoveryStep, RecoveryWrite, machine::Recovery,
+        ClusterView, KnownEpochs, NodeView, RecoveryStep, RecoveryWrite, machine::Recovery,
     },
     types::{platform::Platform, recovery_state::DurableRecoveryState, refusal::RecoveryRefusal},
 };
@@ -163,7 +163,7 @@ impl World {
 
     /// Signs a planned record with these members; it is in flight.
     pub(super) fn plan(&mut self, seeds: &[u8]) {
-        let number = Epoch(self.epochs().newest().0 + 1);
+        let number = Epoch(self.epochs().highest_signed().0 + 1);
         let record = EpochRecord {
             number,
             ..EpochRecord::genesis(&CHAIN, seeds.iter().copied().map(member).collect())
@@ -184,16 +184,16 @@ impl World {
         self.restart(id);
     }
 
-    pub(super) fn epochs(&self) -> Epochs<'_> {
-        Epochs {
+    pub(super) fn epochs(&self) -> KnownEpochs<'_> {
+        KnownEpochs {
             chain: CHAIN,
             origin: Origin::ZERO,
             sets: &self.sets,
-            bases: &self.bases,
+            recovery_bases: &self.bases,
             in_force: self.in_force,
-            planned: self.planned,
-            signed: self.signed,
-            first_planned: self.planned,
+            newest_planned: self.planned,
+            pending_recovery: self.signed,
+            oldest_planned: self.planned,
             authorities: authorities(),
         }
     }
@@ -204,12 +204,12 @@ impl World {
             let is_member = governing.contains(&public(*seed));
             let facts = NodeView {
                 member: member(*seed),
-                stream: if node.up { node.stream } else { 0 },
-                heard: node.up,
-                live: node.up,
-                candidate: node.up && !is_member && !node.revoked,
-                revoked: node.revoked,
-                level: node.up && !is_member,
+                control_stream_id: if node.up { node.stream } else { 0 },
+                has_recent_heartbeat: node.up,
+                is_expected_to_vote: node.up,
+                is_candidate: node.up && !is_member && !node.revoked,
+                is_revoked: node.revoked,
+                is_caught_up: node.up && !is_member,
                 height: Height(9),
             };
             (public(*seed), facts)
@@ -217,15 +217,15 @@ impl World {
         ClusterView {
             epochs: self.epochs(),
             nodes: nodes.collect(),
-            trust: self.trust,
+            fault_model: self.trust,
             platform: Platform::default(),
             endorsements: crate::types::endorsements::Endorsements::default(),
-            unfit: Vec::new(),
+            unfit_validators: Vec::new(),
             frontier: None,
-            exits_proven: false,
+            exits_prove_quorum_loss: false,
             awaits_restarts: false,
             awaits_heartbeats: false,
-            expects_nodes: true,
+            expects_replacements: true,
             fence: None,
         }
     }
@@ -296,7 +296,7 @@ impl World {
                 refusal = Some(Notice::new("other_registry", "another registry"));
             }
         }
-        let fenced = node.met != self.registry.memory().starts.last().copied()
+        let fenced = node.met != self.registry.durable().starts.last().copied()
             || (ballot.is_some() && ballot < node.promised);
         if fenced {
             refusal = Some(Notice::new("fenced", "fenced"));
@@ -350,20 +350,20 @@ impl World {
         answer.sealed = node.sealed;
         answer.staged = node.staged.clone();
         answer.locked = node.locked.clone();
-        let epochs = Epochs {
+        let epochs = KnownEpochs {
             chain: CHAIN,
             origin: Origin::ZERO,
             sets: &self.sets,
-            bases: &self.bases,
+            recovery_bases: &self.bases,
             in_force: self.in_force,
-            planned: self.planned,
-            signed: self.signed,
-            first_planned: self.planned,
+            newest_planned: self.planned,
+            pending_recovery: self.signed,
+            oldest_planned: self.planned,
             authorities: authorities(),
         };
         let faults = self
             .registry
-            .take(&epochs, public(seed), answer, refusal, self.now);
+            .on_answer(&epochs, public(seed), answer, refusal, self.now);
         assert!(faults.is_empty(), "{faults:?}");
     }
 
@@ -380,17 +380,17 @@ impl World {
 
     fn write(&mut self, change: &RecoveryWrite) {
         match change {
-            RecoveryWrite::Ledger(ledger) => self.memory.ledger = ledger.clone(),
+            RecoveryWrite::Ballots(ledger) => self.memory.ballot_state = ledger.clone(),
             RecoveryWrite::Statement(signed) => {
                 let author = signed.statement.author;
                 self.memory.statements.insert(author, (**signed).clone());
             }
-            RecoveryWrite::Record {
+            RecoveryWrite::SignRecord {
                 ballot,
                 draft,
                 acknowledgements,
             } => {
-                assert_eq!(self.memory.ledger.newest(), Some(*ballot));
+                assert_eq!(self.memory.ballot_state.newest(), Some(*ballot));
                 assert_eq!(draft.kind == RecordKind::Forced, self.is_forced());
                 let draft = (**draft).clone();
                 let signed = SignedRecord {
@@ -398,7 +398,9 @@ impl World {
                     ..draft.sign(&CHAIN, &key(200))
                 };
                 let epochs = self.epochs();
-                let old = epochs.set_of(signed.record.succeeds).expect("it is stored");
+                let old = epochs
+                    .set_of_record(signed.record.succeeds)
+                    .expect("it is stored");
                 check_acknowledgements(&CHAIN, &signed, old).expect("enough staged it");
                 let number = signed.record.number;
                 assert!(!self.records.contains_key(&number), "{number} twice");
@@ -411,24 +413,26 @@ impl World {
                 );
                 self.records.insert(number, signed);
                 self.signed = Some(number);
-                self.memory.ledger = self.memory.ledger.closed();
+                self.memory.ballot_state = self.memory.ballot_state.without_intent();
             }
-            RecoveryWrite::Propose { members } => {
+            RecoveryWrite::RenumberEpoch { members } => {
                 let seed_of = |m: &Member| (1..=2 * self.n).find(|s| public(*s) == m.public_key);
                 let seeds: Vec<u8> = members.iter().filter_map(seed_of).collect();
                 self.plan(&seeds);
                 // A quorum lives: it finalises the record.
                 self.carry();
             }
-            RecoveryWrite::Carried(signed) => {
+            RecoveryWrite::RecordInAdoptedBlock(signed) => {
                 self.sets.insert(signed.record.number, validators(signed));
             }
-            RecoveryWrite::Adopt(_) => unreachable!("no node reports a record in this world"),
+            RecoveryWrite::ReportedRecord(_) => {
+                unreachable!("no node reports a record in this world")
+            }
         }
     }
 
     fn is_forced(&self) -> bool {
-        let intent = self.memory.ledger.intent;
+        let intent = self.memory.ballot_state.intent;
         intent.is_some_and(|intent| intent.forced)
     }
 
@@ -440,7 +444,7 @@ impl World {
             let step = registry.step(&self.seen(), self.now);
             self.registry = registry;
             match step {
-                RecoveryStep::Rest => break,
+                RecoveryStep::Wait => break,
                 RecoveryStep::Send(orders) => {
                     for (to, order) in orders {
                         let seed = self.nodes.keys().copied().find(|seed| public(*seed) == to);
@@ -492,13 +496,14 @@ impl World {
     pub(super) fn recover(&mut self, request: &RecoverRequest) -> Result<(), RecoveryRefusal> {
         let fresh = StartId([99; 16]);
         let granted = self.registry.grant(&self.seen(), request, fresh)?;
-        self.memory.ledger = granted.ledger.clone();
-        if !granted.starts.is_empty() {
-            self.memory.starts.extend(&granted.starts);
+        self.memory.ballot_state = granted.ballots.clone();
+        if !granted.new_starts.is_empty() {
+            self.memory.starts.extend(&granted.new_starts);
             self.memory.starts.sort_unstable();
             self.registry.take_over_as(self.memory.starts.clone());
         }
-        self.registry.apply(&RecoveryWrite::Ledger(granted.ledger));
+        self.registry
+            .apply(&RecoveryWrite::Ballots(granted.ballots));
         self.meet_all();
         Ok(())
     }

@@ -3,7 +3,7 @@
 use std::{fs, time::Duration};
 
 use anyhow::{Context, ensure};
-use axolotl_chain::MIN_BLOCKS;
+use axolotl_chain::MIN_RETAINED_BLOCKS;
 use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::registry_api::{NodeStatus, Role, StatusResponse};
 use axolotl_tests::{
@@ -227,7 +227,7 @@ async fn create_with_mixed_retention(world: &mut World, dice: &mut Dice) -> anyh
     // No node keeps fewer blocks than this, so only a longer chain has some that a validator lacks.
     // The gateway would hold each request for a receipt for a quarter of a second.
     let node = &world.site.machines[validator].client;
-    let goal = node.block_number().await? + MIN_BLOCKS;
+    let goal = node.block_number().await? + MIN_RETAINED_BLOCKS;
     world
         .site
         .host
@@ -266,7 +266,10 @@ pub(super) async fn replace_validator(world: &mut World, dice: &mut Dice) -> any
 
     let (settings, backfill) = match world.deployment.launcher {
         Launcher::Owners => (STATE_SYNC.to_owned(), world.deployment.draw_backfill(dice)),
-        _ => (format!("HISTORY_BLOCKS={MIN_BLOCKS}"), FAST_BACKFILL),
+        _ => (
+            format!("HISTORY_BLOCKS={MIN_RETAINED_BLOCKS}"),
+            FAST_BACKFILL,
+        ),
     };
     let new = add_machine(world, world.site.machines[old].owner, &settings).await?;
     admit(world, new, backfill).await?;

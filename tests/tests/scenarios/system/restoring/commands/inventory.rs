@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use axolotl_chain::stored::{KeptBlocks, StoredHistory};
+use axolotl_chain::stored::{StoppedNodeBlocks, StoredHistory};
 use axolotl_common::{BlockRanges, Copies, Hash, Height, Origin, Timelines, copies::shared_blocks};
 
 use super::{
@@ -127,7 +127,7 @@ pub(super) fn disks_in(host: &Host, place: &str) -> Vec<String> {
 }
 
 fn read_hashes(disk: &Path) -> BTreeMap<Height, Hash> {
-    let Ok(mut log) = KeptBlocks::open(disk, Origin::default()) else {
+    let Ok(mut log) = StoppedNodeBlocks::open(disk, Origin::default()) else {
         return BTreeMap::new();
     };
 

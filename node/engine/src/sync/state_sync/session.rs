@@ -11,14 +11,14 @@ use std::{
 };
 
 use alloy_primitives::Bytes;
-use axolotl_chain::{CopyFault, EpochSurvey, RawBlock, SnapshotAnswer, SnapshotRequest};
+use axolotl_chain::{EpochPrecheck, RawBlock, SnapshotAnswer, SnapshotRequest, StateSyncFault};
 use axolotl_common::{Epoch, Height, PublicKey};
 use axolotl_ledger::ChainSpec;
 use axolotl_network::SyncBlock;
 use borsh::BorshDeserialize;
 
-use super::Failure;
-use crate::sync::{Source, Sources, repeat_declined};
+use super::StateSyncAttemptError;
+use crate::sync::{Source, Sources, retry_while_declined};
 
 /// Limit on the requests for a served block while the peer's checkpoint is from an old epoch. The
 /// peer writes a new checkpoint once it has a block of the new epoch, which takes up to 5 s on an
@@ -29,73 +29,78 @@ const CHECKPOINT_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Sends the requests of one attempt at state sync to one peer, and counts the bytes received.
 #[derive(Clone)]
-pub(super) struct Session {
+pub(super) struct StateSyncSession {
     /// All sources of this node, for data that the peer may lack.
     pub(super) sources: Sources,
     /// The peer, as a source.
     pub(super) source: Arc<dyn Source>,
     pub(super) peer: PublicKey,
     /// Size of the peer's answers so far, shared by all clones.
-    received: Arc<AtomicU64>,
+    received_bytes: Arc<AtomicU64>,
 }
 
-impl Session {
+impl StateSyncSession {
     pub(super) fn new(sources: Sources, peer: PublicKey) -> Self {
         Self {
             source: sources.peer(peer),
             sources,
             peer,
-            received: Arc::default(),
+            received_bytes: Arc::default(),
         }
     }
 
     /// Returns the size of the peer's answers so far.
-    pub(super) fn received(&self) -> u64 {
-        self.received.load(Ordering::Relaxed)
+    pub(super) fn received_bytes(&self) -> u64 {
+        self.received_bytes.load(Ordering::Relaxed)
     }
 
     /// Sends a request, and returns the decoded but unverified answer.
-    pub(super) async fn ask(&self, request: &SnapshotRequest) -> Result<SnapshotAnswer, Failure> {
+    pub(super) async fn request(
+        &self,
+        request: &SnapshotRequest,
+    ) -> Result<SnapshotAnswer, StateSyncAttemptError> {
         let encoded = Bytes::from(borsh::to_vec(request).expect("writing to a Vec does not fail"));
-        let answer = repeat_declined(|| self.source.state(encoded.clone()))
+        let answer = retry_while_declined(|| self.source.state(encoded.clone()))
             .await
-            .map_err(Failure::Request)?
-            .ok_or(Failure::NotServed)?;
+            .map_err(StateSyncAttemptError::Request)?
+            .ok_or(StateSyncAttemptError::NotServed)?;
 
-        self.received
+        self.received_bytes
             .fetch_add(answer.len() as u64, Ordering::Relaxed);
-        SnapshotAnswer::try_from_slice(&answer).map_err(|_| Failure::Unreadable)
+        SnapshotAnswer::try_from_slice(&answer).map_err(|_| StateSyncAttemptError::MalformedAnswer)
     }
 
     /// Returns the unverified served block: the one at `resume_height` if the peer still serves
     /// that state, and otherwise a newer one.
     ///
     /// If the block states an epoch before `trusted_epoch`, waits a while for a newer checkpoint.
-    pub(super) async fn head(
+    pub(super) async fn served_block(
         &self,
         spec: &ChainSpec,
         resume_height: Option<Height>,
         trusted_epoch: Epoch,
-    ) -> Result<RawBlock, Failure> {
+    ) -> Result<RawBlock, StateSyncAttemptError> {
         let mut preferred_height = resume_height;
         let mut attempts = 1;
         loop {
             let request = SnapshotRequest::Head(preferred_height);
-            let SnapshotAnswer::Head(answer) = self.ask(&request).await? else {
-                return Err(Failure::Unreadable);
+            let SnapshotAnswer::Head(answer) = self.request(&request).await? else {
+                return Err(StateSyncAttemptError::MalformedAnswer);
             };
 
             let served_block = RawBlock::from(answer);
-            let served_epoch = served_block.epoch(spec);
+            let served_epoch = served_block.vouching_epoch(spec);
             if served_epoch >= trusted_epoch {
                 return Ok(served_block);
             }
             if attempts == MAX_CHECKPOINT_ATTEMPTS {
-                return Err(Failure::Copy(CopyFault::OldEpoch {
-                    height: served_block.proof.height(),
-                    found: served_epoch,
-                    trusted: trusted_epoch,
-                }));
+                return Err(StateSyncAttemptError::VerificationOrStorage(
+                    StateSyncFault::OldEpoch {
+                        height: served_block.proof.height(),
+                        found: served_epoch,
+                        trusted: trusted_epoch,
+                    },
+                ));
             }
 
             // This state is too old to be accepted, so stop trying to resume its download.
@@ -107,17 +112,17 @@ impl Session {
 
     /// Returns the next blocks above `after` that start epochs, up to `served_height`. Returns
     /// `None` if there are no more.
-    pub(super) async fn epochs(
+    pub(super) async fn epoch_blocks(
         &self,
         served_height: Height,
         after: Height,
-    ) -> Result<Option<Vec<RawBlock>>, Failure> {
+    ) -> Result<Option<Vec<RawBlock>>, StateSyncAttemptError> {
         let request = SnapshotRequest::Epochs {
             head: served_height,
             after,
         };
-        let SnapshotAnswer::Epochs(blocks) = self.ask(&request).await? else {
-            return Err(Failure::Unreadable);
+        let SnapshotAnswer::Epochs(blocks) = self.request(&request).await? else {
+            return Err(StateSyncAttemptError::MalformedAnswer);
         };
 
         if blocks.is_empty() {
@@ -131,28 +136,35 @@ impl Session {
         &self,
         first: Height,
         count: u32,
-    ) -> Result<Vec<SyncBlock>, Failure> {
-        let blocks = repeat_declined(|| self.source.blocks(first, count))
+    ) -> Result<Vec<SyncBlock>, StateSyncAttemptError> {
+        let blocks = retry_while_declined(|| self.source.blocks(first, count))
             .await
-            .map_err(Failure::Request)?;
+            .map_err(StateSyncAttemptError::Request)?;
 
         let bytes: usize = blocks.iter().map(|fetched| fetched.block.len()).sum();
-        self.received.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.received_bytes
+            .fetch_add(bytes as u64, Ordering::Relaxed);
         Ok(blocks)
     }
 
     /// Returns the unverified receipts of one block, if the peer has them.
-    pub(super) async fn receipts(&self, height: Height) -> Result<Option<Bytes>, Failure> {
-        let mut receipts = repeat_declined(|| self.source.receipts(height, 1))
+    pub(super) async fn receipts(
+        &self,
+        height: Height,
+    ) -> Result<Option<Bytes>, StateSyncAttemptError> {
+        let mut receipts = retry_while_declined(|| self.source.receipts(height, 1))
             .await
-            .map_err(Failure::Request)?;
+            .map_err(StateSyncAttemptError::Request)?;
         Ok(receipts.pop())
     }
 
     /// Checks that the peer's chain starts from this node's genesis, unless the peer has pruned its
     /// first block. The genesis validators have signed that block, which commits to the hash of the
     /// genesis block, and thus to the genesis state root.
-    pub(super) async fn check_genesis(&self, spec: &Arc<ChainSpec>) -> Result<(), Failure> {
+    pub(super) async fn check_genesis(
+        &self,
+        spec: &Arc<ChainSpec>,
+    ) -> Result<(), StateSyncAttemptError> {
         let Some(fetched) = self.blocks(spec.origin().first_block(), 1).await?.pop() else {
             return Ok(());
         };
@@ -162,8 +174,10 @@ impl Session {
             proof: fetched.proof,
         };
 
-        let mut survey = EpochSurvey::new(Arc::clone(spec));
+        let mut survey = EpochPrecheck::new(Arc::clone(spec));
         let verify_task = tokio::task::spawn_blocking(move || survey.follow(&first_block));
-        verify_task.await?.map_err(|_| Failure::OtherGenesis)
+        verify_task
+            .await?
+            .map_err(|_| StateSyncAttemptError::OtherGenesis)
     }
 }

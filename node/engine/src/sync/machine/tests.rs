@@ -36,9 +36,9 @@ fn blocks(heights: std::ops::RangeInclusive<u64>) -> Vec<SyncBlock> {
     heights.map(|height| block(height, true, 1)).collect()
 }
 
-fn request(action: &Action) -> (RequestId, PublicKey, u64, u32) {
+fn request(action: &SyncAction) -> (RequestId, PublicKey, u64, u32) {
     match action {
-        Action::Request {
+        SyncAction::Request {
             id,
             peer,
             from,
@@ -49,9 +49,9 @@ fn request(action: &Action) -> (RequestId, PublicKey, u64, u32) {
 }
 
 /// A state at height 0 that has just asked peer 1 for blocks 1 to `count`.
-fn asked(count: u64) -> (SyncState, RequestId) {
-    let mut state = SyncState::new(Height(0));
-    let actions = state.step(ms(0), Input::Claim(peer(1), Height(count)));
+fn asked(count: u64) -> (SyncMachine, RequestId) {
+    let mut state = SyncMachine::new(Height(0));
+    let actions = state.step(ms(0), SyncInput::PeerHeight(peer(1), Height(count)));
     let (id, whom, from, asked) = request(&actions[0]);
     assert_eq!((whom, from, u64::from(asked)), (peer(1), 1, count));
     (state, id)
@@ -60,20 +60,20 @@ fn asked(count: u64) -> (SyncState, RequestId) {
 #[test]
 fn a_peer_that_reports_the_maximum_height_gets_an_ordinary_request() {
     for claim in [axolotl_common::ids::MAX_HEIGHT, u64::MAX] {
-        let mut state = SyncState::new(Height(5));
-        state.step(ms(0), Input::Behind(Height(claim)));
-        let actions = state.step(ms(600), Input::Claim(peer(1), Height(claim)));
+        let mut state = SyncMachine::new(Height(5));
+        state.step(ms(0), SyncInput::LaterHeightSeen(Height(claim)));
+        let actions = state.step(ms(600), SyncInput::PeerHeight(peer(1), Height(claim)));
         assert_eq!(request(&actions[0]), (0, peer(1), 6, 128), "{actions:?}");
-        assert!(!state.status(ms(600)).caught_up());
+        assert!(!state.status(ms(600)).is_caught_up());
     }
 }
 
 #[test]
 fn a_node_far_behind_fetches_from_several_peers_at_once_and_applies_in_order() {
-    let mut state = SyncState::new(Height(0));
+    let mut state = SyncMachine::new(Height(0));
     let mut open = Vec::new();
     for n in 1..=2 {
-        open.extend(state.step(ms(0), Input::Claim(peer(n), Height(512))));
+        open.extend(state.step(ms(0), SyncInput::PeerHeight(peer(n), Height(512))));
     }
     let requests: Vec<_> = open.iter().map(request).collect();
     assert_eq!(requests.len(), 4);
@@ -81,78 +81,88 @@ fn a_node_far_behind_fetches_from_several_peers_at_once_and_applies_in_order() {
         requests.iter().map(|r| (r.1, r.2)).collect::<Vec<_>>(),
         [(peer(1), 1), (peer(1), 129), (peer(2), 257), (peer(2), 385)]
     );
-    assert!(state.status(ms(0)).syncing);
+    assert!(state.status(ms(0)).is_syncing);
     assert!(
         state
-            .step(ms(1), Input::Answer(requests[1].0, blocks(129..=256)))
+            .step(ms(1), SyncInput::Answer(requests[1].0, blocks(129..=256)))
             .is_empty()
     );
-    let actions = state.step(ms(1), Input::Answer(requests[0].0, blocks(1..=128)));
-    assert_eq!(actions, [Action::Apply(blocks(1..=128))]);
+    let actions = state.step(ms(1), SyncInput::Answer(requests[0].0, blocks(1..=128)));
+    assert_eq!(actions, [SyncAction::Apply(blocks(1..=128))]);
     let tip = Height(128);
     let actions = state.step(
         ms(2),
-        Input::Applied {
+        SyncInput::BatchApplied {
             tip,
-            refused: false,
+            has_invalid_block: false,
         },
     );
     assert_eq!(
         actions,
-        [Action::Apply(blocks(129..=256))],
+        [SyncAction::Apply(blocks(129..=256))],
         "the next was there already"
     );
 }
 
 #[test]
 fn a_node_a_few_blocks_behind_fetches_only_after_its_tip_has_stalled() {
-    let mut state = SyncState::new(Height(10));
+    let mut state = SyncMachine::new(Height(10));
     assert!(
         state
-            .step(ms(0), Input::Claim(peer(1), Height(12)))
+            .step(ms(0), SyncInput::PeerHeight(peer(1), Height(12)))
             .is_empty()
     );
-    assert!(state.step(ms(499), Input::Tick).is_empty());
-    assert_eq!(state.step(ms(499), Input::Committed(Height(11))), []);
-    assert_eq!(state.step(ms(900), Input::Tick), [], "it moves");
-    let actions = state.step(ms(1_000), Input::Tick);
+    assert!(state.step(ms(499), SyncInput::Tick).is_empty());
+    assert_eq!(state.step(ms(499), SyncInput::Committed(Height(11))), []);
+    assert_eq!(state.step(ms(900), SyncInput::Tick), [], "it moves");
+    let actions = state.step(ms(1_000), SyncInput::Tick);
     assert_eq!(request(&actions[0]).2, 12);
 }
 
 #[test]
 fn a_later_height_seen_by_consensus_triggers_an_early_fetch_and_status_requests() {
-    let mut state = SyncState::new(Height(10));
-    state.step(ms(0), Input::Claim(peer(1), Height(11)));
-    assert!(state.step(ms(50), Input::Behind(Height(14))).is_empty());
-    let actions = state.step(ms(100), Input::Tick);
-    assert_eq!(actions[0], Action::Refresh(peer(1)));
+    let mut state = SyncMachine::new(Height(10));
+    state.step(ms(0), SyncInput::PeerHeight(peer(1), Height(11)));
+    assert!(
+        state
+            .step(ms(50), SyncInput::LaterHeightSeen(Height(14)))
+            .is_empty()
+    );
+    let actions = state.step(ms(100), SyncInput::Tick);
+    assert_eq!(actions[0], SyncAction::RequestStatus(peer(1)));
     assert_eq!(request(&actions[1]).2, 11);
-    let actions = state.step(ms(200), Input::Tick);
+    let actions = state.step(ms(200), SyncInput::Tick);
     assert_eq!(actions, [], "not again at once");
 }
 
 #[test]
 fn a_partial_answer_is_applied_and_the_remaining_blocks_are_requested() {
     let (mut state, id) = asked(100);
-    let actions = state.step(ms(1), Input::Answer(id, blocks(1..=40)));
+    let actions = state.step(ms(1), SyncInput::Answer(id, blocks(1..=40)));
     let (_, _, from, count) = request(&actions[0]);
     assert_eq!((from, count), (41, 60));
-    assert_eq!(actions[1], Action::Apply(blocks(1..=40)));
+    assert_eq!(actions[1], SyncAction::Apply(blocks(1..=40)));
 }
 
 #[test]
 fn a_peer_that_lacks_the_blocks_it_reported_is_charged_and_put_in_backoff() {
     let (mut state, id) = asked(100);
-    let actions = state.step(ms(0), Input::Answer(id, Vec::new()));
-    assert_eq!(actions, [Action::Charge(peer(1), Fault::Unanswered)]);
-    assert!(!state.status(ms(0)).syncing, "nobody else claims more");
+    let actions = state.step(ms(0), SyncInput::Answer(id, Vec::new()));
+    assert_eq!(
+        actions,
+        [SyncAction::ChargePeer(peer(1), Fault::Unanswered)]
+    );
+    assert!(!state.status(ms(0)).is_syncing, "nobody else claims more");
     assert!(
         state
-            .step(ms(50), Input::Claim(peer(1), Height(100)))
+            .step(ms(50), SyncInput::PeerHeight(peer(1), Height(100)))
             .is_empty(),
         "it rests"
     );
-    assert_eq!(request(&state.step(REST_MIN, Input::Tick)[0]).1, peer(1));
+    assert_eq!(
+        request(&state.step(MIN_BACKOFF, SyncInput::Tick)[0]).1,
+        peer(1)
+    );
 }
 
 #[test]
@@ -163,19 +173,22 @@ fn an_answer_with_wrong_heights_is_discarded_and_its_peer_is_charged() {
         vec![block(1, true, 1), block(1, true, 1)],
     ] {
         let (mut state, id) = asked(100);
-        let actions = state.step(ms(0), Input::Answer(id, wrong));
-        assert_eq!(actions, [Action::Charge(peer(1), Fault::InvalidBlock)]);
+        let actions = state.step(ms(0), SyncInput::Answer(id, wrong));
+        assert_eq!(
+            actions,
+            [SyncAction::ChargePeer(peer(1), Fault::InvalidBlock)]
+        );
     }
 }
 
 #[test]
 fn a_silent_peer_is_replaced_and_its_late_answer_ignored() {
     let (mut state, id) = asked(100);
-    state.step(ms(0), Input::Claim(peer(2), Height(100)));
-    let actions = state.step(ANSWER_TIMEOUT, Input::Tick);
+    state.step(ms(0), SyncInput::PeerHeight(peer(2), Height(100)));
+    let actions = state.step(ANSWER_TIMEOUT, SyncInput::Tick);
     assert_eq!(request(&actions[0]).1, peer(2));
     assert_eq!(
-        state.step(ANSWER_TIMEOUT, Input::Answer(id, blocks(1..=100))),
+        state.step(ANSWER_TIMEOUT, SyncInput::Answer(id, blocks(1..=100))),
         []
     );
 }
@@ -183,23 +196,26 @@ fn a_silent_peer_is_replaced_and_its_late_answer_ignored() {
 #[test]
 fn the_request_to_a_disconnected_peer_is_sent_to_another_peer() {
     let (mut state, _) = asked(100);
-    state.step(ms(0), Input::Claim(peer(2), Height(100)));
-    let actions = state.step(ms(1), Input::Gone(peer(1)));
+    state.step(ms(0), SyncInput::PeerHeight(peer(2), Height(100)));
+    let actions = state.step(ms(1), SyncInput::PeerDisconnected(peer(1)));
     assert_eq!(request(&actions[0]).1, peer(2));
-    assert_eq!(state.status(ms(1)).peers, 1);
+    assert_eq!(state.status(ms(1)).peer_count, 1);
 }
 
 #[test]
 fn an_invalid_block_is_charged_to_its_sender_and_requested_from_another_peer() {
     let (mut state, id) = asked(100);
-    state.step(ms(0), Input::Answer(id, blocks(1..=100)));
-    state.step(ms(0), Input::Claim(peer(2), Height(100)));
-    let applied = Input::Applied {
+    state.step(ms(0), SyncInput::Answer(id, blocks(1..=100)));
+    state.step(ms(0), SyncInput::PeerHeight(peer(2), Height(100)));
+    let applied = SyncInput::BatchApplied {
         tip: Height(30),
-        refused: true,
+        has_invalid_block: true,
     };
     let actions = state.step(ms(1), applied);
-    assert_eq!(actions[0], Action::Charge(peer(1), Fault::InvalidBlock));
+    assert_eq!(
+        actions[0],
+        SyncAction::ChargePeer(peer(1), Fault::InvalidBlock)
+    );
     let (_, whom, from, count) = request(&actions[1]);
     assert_eq!((whom, from, count), (peer(2), 31, 70));
 }
@@ -207,36 +223,36 @@ fn an_invalid_block_is_charged_to_its_sender_and_requested_from_another_peer() {
 #[test]
 fn blocks_that_consensus_has_committed_are_not_applied_again() {
     let (mut state, id) = asked(100);
-    state.step(ms(0), Input::Committed(Height(60)));
-    let actions = state.step(ms(1), Input::Answer(id, blocks(1..=100)));
-    assert_eq!(actions, [Action::Apply(blocks(61..=100))]);
-    assert_eq!(state.step(ms(2), Input::Committed(Height(100))), []);
+    state.step(ms(0), SyncInput::Committed(Height(60)));
+    let actions = state.step(ms(1), SyncInput::Answer(id, blocks(1..=100)));
+    assert_eq!(actions, [SyncAction::Apply(blocks(61..=100))]);
+    assert_eq!(state.step(ms(2), SyncInput::Committed(Height(100))), []);
     let tip = Height(100);
     assert_eq!(
         state.step(
             ms(3),
-            Input::Applied {
+            SyncInput::BatchApplied {
                 tip,
-                refused: false
+                has_invalid_block: false
             }
         ),
         []
     );
-    assert!(state.status(ms(3)).caught_up());
+    assert!(state.status(ms(3)).is_caught_up());
 }
 
 #[test]
 fn a_node_without_peers_is_not_caught_up() {
-    let state = SyncState::new(Height(5));
-    assert!(!state.status(ms(0)).caught_up());
+    let state = SyncMachine::new(Height(5));
+    assert!(!state.status(ms(0)).is_caught_up());
 }
 
 #[test]
 fn large_blocks_are_buffered_only_up_to_the_byte_limit() {
-    let mut state = SyncState::new(Height(0));
+    let mut state = SyncMachine::new(Height(0));
     let mut open: VecDeque<_> = VecDeque::new();
     for n in 1..=8 {
-        open.extend(state.step(ms(0), Input::Claim(peer(n), Height(100_000))));
+        open.extend(state.step(ms(0), SyncInput::PeerHeight(peer(n), Height(100_000))));
     }
     // The first range stays open, so that nothing can be applied.
     let mut most = 0;
@@ -244,7 +260,7 @@ fn large_blocks_are_buffered_only_up_to_the_byte_limit() {
     while let Some(action) = open.pop_front() {
         let (id, _, from, _) = request(&action);
         let answer = vec![block(from, true, MAX_SYNC_RESPONSE_BYTES - 1_000)];
-        open.extend(state.step(ms(1), Input::Answer(id, answer)));
+        open.extend(state.step(ms(1), SyncInput::Answer(id, answer)));
         most = most.max(state.buffered_bytes());
     }
     assert!(most <= MAX_BUFFERED_BYTES, "{most}");
@@ -252,19 +268,26 @@ fn large_blocks_are_buffered_only_up_to_the_byte_limit() {
 
 #[test]
 fn rejected_batches_make_the_buffer_exceed_its_limit_by_at_most_one_answer() {
-    let mut state = SyncState::new(Height(0));
-    let claims = (1..=40).flat_map(|n| state.step(ms(0), Input::Claim(peer(n), Height(100_000))));
+    let mut state = SyncMachine::new(Height(0));
+    let claims =
+        (1..=40).flat_map(|n| state.step(ms(0), SyncInput::PeerHeight(peer(n), Height(100_000))));
     let mut actions: Vec<_> = claims.collect();
     // A short answer splits the first range, and its refusal puts the front part back.
     for last in (90..100).rev() {
         let mut requests = actions
             .iter()
-            .filter(|a| matches!(a, Action::Request { .. }));
+            .filter(|a| matches!(a, SyncAction::Request { .. }));
         let (id, ..) = request(requests.find(|a| request(a).2 == 1).unwrap());
-        actions = state.step(ms(1), Input::Answer(id, blocks(1..=last)));
-        actions.extend(state.step(ms(1), Input::Tick));
+        actions = state.step(ms(1), SyncInput::Answer(id, blocks(1..=last)));
+        actions.extend(state.step(ms(1), SyncInput::Tick));
         let (tip, refused) = (Height(0), true);
-        actions.extend(state.step(ms(1), Input::Applied { tip, refused }));
+        actions.extend(state.step(
+            ms(1),
+            SyncInput::BatchApplied {
+                tip,
+                has_invalid_block: refused,
+            },
+        ));
         let buffered = state.buffered_bytes();
         assert!(
             buffered <= MAX_BUFFERED_BYTES + MAX_SYNC_RESPONSE_BYTES,
@@ -310,7 +333,7 @@ enum Pending {
 }
 
 struct World {
-    state: SyncState,
+    state: SyncMachine,
     now: Duration,
     tip: u64,
     peers: Vec<(PublicKey, Kind, u64)>,
@@ -318,10 +341,10 @@ struct World {
 }
 
 impl World {
-    fn step(&mut self, input: Input) {
+    fn step(&mut self, input: SyncInput) {
         for action in self.state.step(self.now, input) {
             match action {
-                Action::Request {
+                SyncAction::Request {
                     id,
                     peer,
                     from,
@@ -329,24 +352,32 @@ impl World {
                 } => {
                     self.pending.push(Pending::Request(id, peer, from.0, count));
                 }
-                Action::Apply(blocks) => {
+                SyncAction::Apply(blocks) => {
                     assert!(!self.pending.iter().any(|p| matches!(p, Pending::Apply(_))));
                     self.pending.push(Pending::Apply(blocks));
                 }
-                Action::Charge(charged, _) => {
+                SyncAction::ChargePeer(charged, _) => {
                     let (_, kind, _) = self.peers.iter().find(|p| p.0 == charged).unwrap();
                     assert_ne!(*kind, Kind::Honest, "an honest peer was charged");
                 }
-                Action::Refresh(_) => {}
-                Action::Copy(peers) => panic!("every block is fetched: {peers:?}"),
+                SyncAction::RequestStatus(_) => {}
+                SyncAction::StartStateSync(peers) => panic!("every block is fetched: {peers:?}"),
             }
         }
-        let end = self.state.ranges.values().map(|range| range.end).max();
+        let end = self
+            .state
+            .ranges
+            .values()
+            .map(|range| range.last_height)
+            .max();
         let window = end.unwrap_or(0).saturating_sub(self.tip);
-        assert!(window <= (MAX_RANGES as u64 + 2) * RANGE_BLOCKS, "{window}");
+        assert!(
+            window <= (MAX_RANGES as u64 + 2) * MAX_RANGE_BLOCKS,
+            "{window}"
+        );
         assert!(self.state.buffered_bytes() <= MAX_BUFFERED_BYTES + MAX_SYNC_RESPONSE_BYTES);
         for peer in self.state.peers.values() {
-            assert!(peer.open <= MAX_OPEN_PER_PEER);
+            assert!(peer.open_requests <= MAX_OPEN_REQUESTS_PER_PEER);
         }
     }
 
@@ -370,7 +401,10 @@ impl World {
                     self.tip = height;
                 }
                 let tip = Height(self.tip);
-                self.step(Input::Applied { tip, refused });
+                self.step(SyncInput::BatchApplied {
+                    tip,
+                    has_invalid_block: refused,
+                });
             }
             Pending::Request(id, key, from, count) => {
                 let (_, kind, has) = *self.peers.iter().find(|p| p.0 == key).unwrap();
@@ -378,12 +412,12 @@ impl World {
                 let range = from..=end;
                 let input = match kind {
                     Kind::Silent => return,
-                    Kind::Failing => Input::Failed(id),
-                    Kind::Empty => Input::Answer(id, Vec::new()),
-                    Kind::Honest | Kind::Boaster => Input::Answer(id, blocks(range)),
-                    Kind::Garbler => Input::Answer(id, blocks(from + 1..=from + 3)),
+                    Kind::Failing => SyncInput::RequestFailed(id),
+                    Kind::Empty => SyncInput::Answer(id, Vec::new()),
+                    Kind::Honest | Kind::Boaster => SyncInput::Answer(id, blocks(range)),
+                    Kind::Garbler => SyncInput::Answer(id, blocks(from + 1..=from + 3)),
                     Kind::Forger => {
-                        Input::Answer(id, range.map(|h| block(h, h % 7 != 0, 1)).collect())
+                        SyncInput::Answer(id, range.map(|h| block(h, h % 7 != 0, 1)).collect())
                     }
                 };
                 self.step(input);
@@ -398,7 +432,7 @@ impl World {
             } else {
                 has + 1_000
             };
-            self.step(Input::Claim(key, Height(claim)));
+            self.step(SyncInput::PeerHeight(key, Height(claim)));
         }
     }
 }
@@ -415,7 +449,7 @@ proptest! {
         choices in prop::collection::vec((0..8usize, any::<usize>(), 0..200u64), 200),
     ) {
         let mut world = World {
-            state: SyncState::new(Height(0)),
+            state: SyncMachine::new(Height(0)),
             now: Duration::ZERO,
             tip: 0,
             peers: vec![(peer(100), Kind::Honest, head)],
@@ -430,19 +464,19 @@ proptest! {
             match what {
                 0 => {
                     world.now += ms(which as u64 % 500);
-                    world.step(Input::Tick);
+                    world.step(SyncInput::Tick);
                 }
                 1 => world.claims(),
                 2 => {
                     let (key, kind, _) = world.peers[which % world.peers.len()];
                     if kind != Kind::Honest {
-                        world.step(Input::Gone(key));
+                        world.step(SyncInput::PeerDisconnected(key));
                     }
                 }
                 3 => {
                     let committed = (world.tip + short % 5).min(best);
                     world.tip = committed.max(world.tip);
-                    world.step(Input::Committed(Height(committed)));
+                    world.step(SyncInput::Committed(Height(committed)));
                 }
                 _ => world.deliver(which, short),
             }
@@ -464,7 +498,7 @@ proptest! {
             }
             world.now += ms(1_000);
             world.claims();
-            world.step(Input::Tick);
+            world.step(SyncInput::Tick);
         }
         prop_assert!(world.tip >= best, "stuck at {} of {best}: {:?}", world.tip, world.state);
     }
@@ -472,35 +506,35 @@ proptest! {
 
 #[test]
 fn blocks_are_not_requested_from_a_peer_that_has_pruned_them() {
-    let mut state = SyncState::new(Height(0));
-    let actions = state.step(ms(0), Input::Claim(peer(1), Height(0)));
+    let mut state = SyncMachine::new(Height(0));
+    let actions = state.step(ms(0), SyncInput::PeerHeight(peer(1), Height(0)));
     assert!(actions.is_empty());
-    state.step(ms(0), Input::Oldest(peer(1), Height(50)));
-    let actions = state.step(ms(0), Input::Claim(peer(1), Height(100)));
+    state.step(ms(0), SyncInput::PeerOldestBlock(peer(1), Height(50)));
+    let actions = state.step(ms(0), SyncInput::PeerHeight(peer(1), Height(100)));
     assert!(actions.is_empty(), "peer 1 lacks block 1: {actions:?}");
-    let actions = state.step(ms(0), Input::Claim(peer(2), Height(100)));
+    let actions = state.step(ms(0), SyncInput::PeerHeight(peer(2), Height(100)));
     assert_eq!(request(&actions[0]), (0, peer(2), 1, 100));
 }
 
 /// A state that may copy, and what it does when a peer claims this height.
-fn claimed(mode: SyncMode, tip: u64, claim: u64) -> (SyncState, Vec<Action>) {
-    let mut state = SyncState::new(Height(tip)).copying(mode, Origin::ZERO);
-    let actions = state.step(ms(0), Input::Claim(peer(1), Height(claim)));
+fn claimed(mode: SyncMode, tip: u64, claim: u64) -> (SyncMachine, Vec<SyncAction>) {
+    let mut state = SyncMachine::new(Height(tip)).with_state_sync(mode, Origin::ZERO);
+    let actions = state.step(ms(0), SyncInput::PeerHeight(peer(1), Height(claim)));
     (state, actions)
 }
 
 /// The end of a copy, and the peers that failed.
-fn copied(tip: Option<u64>, failed: &[PublicKey]) -> Input {
-    Input::Copied(Copied {
-        tip: tip.map(Height),
-        failed: failed.to_vec(),
+fn copied(tip: Option<u64>, failed: &[PublicKey]) -> SyncInput {
+    SyncInput::StateSyncEnded(StateSyncOutcome {
+        new_tip: tip.map(Height),
+        failed_peers: failed.to_vec(),
     })
 }
 
 #[test]
 fn a_peer_that_failed_state_sync_is_avoided_for_the_next_block_request() {
     let (mut state, _) = claimed(SyncMode::Auto, 0, 5_000);
-    state.step(ms(10), Input::Claim(peer(2), Height(5_000)));
+    state.step(ms(10), SyncInput::PeerHeight(peer(2), Height(5_000)));
     let actions = state.step(ms(1_000), copied(Some(4_900), &[peer(1)]));
     let asked: Vec<_> = actions.iter().map(|action| request(action).1).collect();
     assert_eq!(asked, [peer(2)]);
@@ -518,15 +552,18 @@ fn state_sync_starts_at_the_lag_threshold_of_each_sync_mode() {
         (SyncMode::Full, 0, 1_000_000, false),
     ] {
         let (state, actions) = claimed(mode, tip, claim);
-        let found = actions == [Action::Copy(vec![peer(1)])];
+        let found = actions == [SyncAction::StartStateSync(vec![peer(1)])];
         assert_eq!(found, copies, "{mode:?} {tip} {claim}: {actions:?}");
-        assert_eq!(state.status(ms(0)).syncing, claim >= tip + LAG_AT_ONCE);
+        assert_eq!(
+            state.status(ms(0)).is_syncing,
+            claim >= tip + IMMEDIATE_FETCH_LAG_BLOCKS
+        );
     }
 }
 
 /// Brings a node to the head of a peer whose blocks used so much gas each, and whose checkpoint is at `served`. One
 /// range arrives at a time. Returns the number of blocks that the node executed.
-fn executed(state: &mut SyncState, gas: &[u64], served: Option<u64>) -> usize {
+fn executed(state: &mut SyncMachine, gas: &[u64], served: Option<u64>) -> usize {
     let loaded = |height: u64| {
         let mut content = Block::default();
         content.header.gas_used = gas[height as usize - 1];
@@ -536,23 +573,26 @@ fn executed(state: &mut SyncState, gas: &[u64], served: Option<u64>) -> usize {
         }
     };
     let head = Height(gas.len() as u64);
-    let mut actions = VecDeque::from(state.step(ms(0), Input::Claim(peer(1), head)));
+    let mut actions = VecDeque::from(state.step(ms(0), SyncInput::PeerHeight(peer(1), head)));
     let (mut count, mut copies) = (0, 0);
     while let Some(action) = actions.pop_front() {
         let input = match action {
-            Action::Apply(blocks) => {
+            SyncAction::Apply(blocks) => {
                 count += blocks.len();
                 let (tip, refused) = (blocks.last().unwrap().height(), false);
-                Input::Applied { tip, refused }
+                SyncInput::BatchApplied {
+                    tip,
+                    has_invalid_block: refused,
+                }
             }
-            Action::Copy(_) => {
+            SyncAction::StartStateSync(_) => {
                 copies += 1;
                 assert_eq!(copies, 1, "a peer is asked once");
                 copied(served, &[])
             }
             other => {
                 let (id, _, from, blocks) = request(&other);
-                Input::Answer(id, (from..from + u64::from(blocks)).map(loaded).collect())
+                SyncInput::Answer(id, (from..from + u64::from(blocks)).map(loaded).collect())
             }
         };
         actions.extend(state.step(ms(0), input));
@@ -577,7 +617,7 @@ fn a_new_node_uses_state_sync_on_a_short_chain_whose_blocks_use_much_gas() {
         (SyncMode::Auto, 5, &[BUSY; 500], Some(498), 495),
         (SyncMode::Full, 0, &[BUSY; 500], Some(498), 500),
     ] {
-        let mut state = SyncState::new(Height(tip)).copying(mode, Origin::ZERO);
+        let mut state = SyncMachine::new(Height(tip)).with_state_sync(mode, Origin::ZERO);
         let found = executed(&mut state, gas, served);
         assert_eq!(found, expected, "{mode:?} from {tip}, {served:?}");
     }
@@ -595,15 +635,15 @@ proptest! {
         let gas = stretches.iter().flat_map(|(blocks, gas)| vec![*gas; *blocks]);
         let gas: Vec<u64> = gas.collect();
         let served = served.map(|index| index.index(gas.len()) as u64 + 1);
-        let mut state = SyncState::new(Height(0)).copying(SyncMode::Auto, Origin::ZERO);
+        let mut state = SyncMachine::new(Height(0)).with_state_sync(SyncMode::Auto, Origin::ZERO);
         let count = executed(&mut state, &gas, served);
-        prop_assert!(count == gas.len() || gas.iter().sum::<u64>() >= FRESH_GAS);
+        prop_assert!(count == gas.len() || gas.iter().sum::<u64>() >= NEW_NODE_STATE_SYNC_GAS);
     }
 }
 
 #[test]
 fn a_node_that_has_caught_up_once_executes_heavy_blocks_instead_of_using_state_sync() {
-    let mut state = SyncState::new(Height(0)).copying(SyncMode::Auto, Origin::ZERO);
+    let mut state = SyncMachine::new(Height(0)).with_state_sync(SyncMode::Auto, Origin::ZERO);
     assert_eq!(executed(&mut state, &[BUSY; 10], Some(9)), 10);
     assert_eq!(executed(&mut state, &[BUSY; 500], Some(498)), 490);
 }
@@ -612,8 +652,12 @@ fn a_node_that_has_caught_up_once_executes_heavy_blocks_instead_of_using_state_s
 fn after_state_sync_the_blocks_above_the_new_state_are_fetched() {
     for mode in [SyncMode::Auto, SyncMode::Snapshot] {
         let (mut state, _) = claimed(mode, 0, 5_000);
-        assert_eq!(state.step(ms(100), Input::Tick), [], "no blocks meanwhile");
-        assert!(state.status(ms(100)).syncing);
+        assert_eq!(
+            state.step(ms(100), SyncInput::Tick),
+            [],
+            "no blocks meanwhile"
+        );
+        assert!(state.status(ms(100)).is_syncing);
         let actions = state.step(ms(900), copied(Some(4_900), &[]));
         let (_, _, from, count) = request(&actions[0]);
         // The same peer would give the same state again.
@@ -624,40 +668,47 @@ fn after_state_sync_the_blocks_above_the_new_state_are_fetched() {
 #[test]
 fn after_state_sync_fails_with_every_peer_blocks_are_fetched_until_the_next_retry() {
     let (mut state, _) = claimed(SyncMode::Auto, 0, 5_000);
-    let actions = state.step(ms(10), Input::Claim(peer(2), Height(5_000)));
+    let actions = state.step(ms(10), SyncInput::PeerHeight(peer(2), Height(5_000)));
     assert_eq!(actions, [], "one copy at a time");
     let actions = state.step(ms(1_000), copied(None, &[]));
-    assert_eq!(actions, [Action::Copy(vec![peer(2)])]);
+    assert_eq!(actions, [SyncAction::StartStateSync(vec![peer(2)])]);
     let actions = state.step(ms(2_000), copied(None, &[]));
     assert_eq!(request(&actions[0]).2, 1, "{actions:?}");
-    let copies = |actions: &[Action]| {
+    let copies = |actions: &[SyncAction]| {
         let mut copies = actions.iter().filter_map(|action| match action {
-            Action::Copy(peers) => Some(peers.len()),
+            SyncAction::StartStateSync(peers) => Some(peers.len()),
             _ => None,
         });
         copies.next()
     };
-    let pause = ms(2_000) + COPY_PAUSE;
-    let actions = state.step(pause - ms(1), Input::Tick);
+    let pause = ms(2_000) + STATE_SYNC_RETRY_INTERVAL;
+    let actions = state.step(pause - ms(1), SyncInput::Tick);
     assert_eq!(copies(&actions), None, "{actions:?}");
     // The requests for blocks had no answer, so that both peers rest for a moment.
-    let actions = state.step(pause + ms(5_000), Input::Tick);
+    let actions = state.step(pause + ms(5_000), SyncInput::Tick);
     assert_eq!(copies(&actions), Some(2), "{actions:?}");
 }
 
 #[test]
 fn state_sync_starts_if_all_peers_have_pruned_the_next_block_except_in_full_mode() {
     for mode in [SyncMode::Auto, SyncMode::Full] {
-        let mut state = SyncState::new(Height(0)).copying(mode, Origin::ZERO);
-        state.step(ms(0), Input::Claim(peer(1), Height(0)));
-        state.step(ms(0), Input::Oldest(peer(1), Height(50)));
-        assert_eq!(state.step(ms(0), Input::Claim(peer(1), Height(100))), []);
-        let before = GONE_TIMEOUT - ms(1);
-        assert_eq!(state.step(before, Input::Tick), [], "others may connect");
-        let actions = state.step(GONE_TIMEOUT, Input::Tick);
+        let mut state = SyncMachine::new(Height(0)).with_state_sync(mode, Origin::ZERO);
+        state.step(ms(0), SyncInput::PeerHeight(peer(1), Height(0)));
+        state.step(ms(0), SyncInput::PeerOldestBlock(peer(1), Height(50)));
+        assert_eq!(
+            state.step(ms(0), SyncInput::PeerHeight(peer(1), Height(100))),
+            []
+        );
+        let before = PRUNED_BLOCK_TIMEOUT - ms(1);
+        assert_eq!(
+            state.step(before, SyncInput::Tick),
+            [],
+            "others may connect"
+        );
+        let actions = state.step(PRUNED_BLOCK_TIMEOUT, SyncInput::Tick);
         let expected = match mode {
             SyncMode::Full => Vec::new(),
-            _ => vec![Action::Copy(vec![peer(1)])],
+            _ => vec![SyncAction::StartStateSync(vec![peer(1)])],
         };
         assert_eq!(actions, expected, "{mode:?}");
     }
@@ -665,38 +716,44 @@ fn state_sync_starts_if_all_peers_have_pruned_the_next_block_except_in_full_mode
 
 #[test]
 fn a_node_without_a_state_retries_state_sync_at_any_lag_and_fetches_no_blocks() {
-    let mut state = SyncState::new(Height(0)).copying(SyncMode::Auto, Origin::ZERO);
-    state.note_state(true);
-    assert!(state.status(ms(0)).syncing, "with nobody to ask, too");
-    let actions = state.step(ms(0), Input::Claim(peer(1), Height(20)));
-    assert_eq!(actions, [Action::Copy(vec![peer(1)])]);
+    let mut state = SyncMachine::new(Height(0)).with_state_sync(SyncMode::Auto, Origin::ZERO);
+    state.set_lacks_state(true);
+    assert!(state.status(ms(0)).is_syncing, "with nobody to ask, too");
+    let actions = state.step(ms(0), SyncInput::PeerHeight(peer(1), Height(20)));
+    assert_eq!(actions, [SyncAction::StartStateSync(vec![peer(1)])]);
     // The peer has written no checkpoint yet.
     assert_eq!(state.step(ms(100), copied(None, &[])), []);
-    assert_eq!(state.step(ms(100) + STATE_PAUSE - ms(1), Input::Tick), []);
-    let actions = state.step(ms(100) + STATE_PAUSE, Input::Tick);
-    assert_eq!(actions, [Action::Copy(vec![peer(1)])]);
+    assert_eq!(
+        state.step(
+            ms(100) + FIRST_STATE_RETRY_INTERVAL - ms(1),
+            SyncInput::Tick
+        ),
+        []
+    );
+    let actions = state.step(ms(100) + FIRST_STATE_RETRY_INTERVAL, SyncInput::Tick);
+    assert_eq!(actions, [SyncAction::StartStateSync(vec![peer(1)])]);
     state.step(ms(4_000), copied(None, &[]));
 
     // The state was built in another way.
-    state.note_state(false);
-    let actions = state.step(ms(4_100), Input::Tick);
+    state.set_lacks_state(false);
+    let actions = state.step(ms(4_100), SyncInput::Tick);
     assert_eq!(request(&actions[0]).2, 1, "{actions:?}");
 }
 
 #[test]
 fn sync_is_idle_only_while_no_block_is_missing() {
-    let mut state = SyncState::new(Height(5));
+    let mut state = SyncMachine::new(Height(5));
     for (input, rests) in [
-        (Input::Claim(peer(1), Height(5)), true),
-        (Input::Claim(peer(1), Height(6)), false),
-        (Input::Committed(Height(6)), true),
-        (Input::Behind(Height(8)), false),
-        (Input::Committed(Height(7)), true),
+        (SyncInput::PeerHeight(peer(1), Height(5)), true),
+        (SyncInput::PeerHeight(peer(1), Height(6)), false),
+        (SyncInput::Committed(Height(6)), true),
+        (SyncInput::LaterHeightSeen(Height(8)), false),
+        (SyncInput::Committed(Height(7)), true),
     ] {
         state.step(ms(0), input);
-        assert_eq!(state.is_at_rest(), rests, "{state:?}");
+        assert_eq!(state.is_idle(), rests, "{state:?}");
     }
     let (mut state, id) = asked(10);
-    state.step(ms(1), Input::Failed(id));
-    assert!(!state.is_at_rest(), "the pause of the only peer must end");
+    state.step(ms(1), SyncInput::RequestFailed(id));
+    assert!(!state.is_idle(), "the pause of the only peer must end");
 }

@@ -19,18 +19,18 @@ use crate::{FatalFault, StorageError};
 
 /// Owns the download store, and the parts that are not written to it yet.
 #[derive(Debug)]
-pub(super) struct CopyWriter {
+pub(super) struct StateSyncWriter {
     store: Arc<StateStore>,
     /// The parts of the next batch. They have no key in common, so they need no merging.
-    parts: Vec<StateDiff>,
+    pending_parts: Vec<StateDiff>,
     /// Size of those parts in memory.
-    bytes: usize,
+    pending_bytes: usize,
     /// Size at which the next batch is full.
     batch_bytes: usize,
     /// Hashes of the contract code in the next batch.
-    codes: BTreeSet<B256>,
+    pending_code_hashes: BTreeSet<B256>,
     /// The batch that was started last, until its thread is joined.
-    writing: Option<StartedBatch>,
+    batch_in_progress: Option<StartedBatch>,
 }
 
 /// A batch that was handed to a writing thread.
@@ -38,18 +38,18 @@ pub(super) struct CopyWriter {
 struct StartedBatch {
     thread: JoinHandle<Result<(), StoreError>>,
     /// Hashes of the contract code in the batch.
-    codes: BTreeSet<B256>,
+    code_hashes: BTreeSet<B256>,
 }
 
-impl CopyWriter {
+impl StateSyncWriter {
     pub(super) fn new(store: StateStore, batch_bytes: usize) -> Self {
         Self {
             store: Arc::new(store),
-            parts: Vec::new(),
-            bytes: 0,
+            pending_parts: Vec::new(),
+            pending_bytes: 0,
             batch_bytes,
-            codes: BTreeSet::new(),
-            writing: None,
+            pending_code_hashes: BTreeSet::new(),
+            batch_in_progress: None,
         }
     }
 
@@ -62,55 +62,58 @@ impl CopyWriter {
     /// The result decides which code is requested, and must not depend on the progress of the
     /// writing thread: a snapshot file holds the answers to one fixed series of requests.
     pub(super) fn has_code(&self, store_view: &Base, hash: &B256) -> Result<bool, StateError> {
-        let is_in_batch = self.codes.contains(hash)
-            || self.writing.iter().any(|batch| batch.codes.contains(hash));
+        let is_in_batch = self.pending_code_hashes.contains(hash)
+            || self
+                .batch_in_progress
+                .iter()
+                .any(|batch| batch.code_hashes.contains(hash));
         Ok(is_in_batch || store_view.code(hash)?.is_some())
     }
 
     /// Adds a part to the next batch.
     pub(super) fn add(&mut self, part: StateDiff) {
-        self.bytes += size_of::<StateDiff>() + diff_bytes(&part);
-        self.codes.extend(part.code.keys());
-        self.parts.push(part);
+        self.pending_bytes += size_of::<StateDiff>() + diff_bytes(&part);
+        self.pending_code_hashes.extend(part.code.keys());
+        self.pending_parts.push(part);
     }
 
     /// Returns whether the next batch is large enough to be written.
     pub(super) fn is_full(&self) -> bool {
-        self.bytes >= self.batch_bytes
+        self.pending_bytes >= self.batch_bytes
     }
 
     /// Waits for the previous batch, then starts to write the next one together with `progress`.
-    pub(super) fn start(&mut self, progress: Vec<u8>) -> Result<(), StorageError> {
+    pub(super) fn start_batch(&mut self, progress: Vec<u8>) -> Result<(), StorageError> {
         self.wait()?;
 
         let store = self.store();
-        let parts = mem::take(&mut self.parts);
+        let parts = mem::take(&mut self.pending_parts);
         let thread = thread::Builder::new()
             .name("state-sync".into())
             .spawn(move || store.add_copied(&parts, &progress))
-            .map_err(|error| StorageError::fatal(FatalFault::Thread(error)))?;
+            .map_err(|error| StorageError::fatal(FatalFault::ThreadSpawn(error)))?;
 
-        self.writing = Some(StartedBatch {
+        self.batch_in_progress = Some(StartedBatch {
             thread,
-            codes: mem::take(&mut self.codes),
+            code_hashes: mem::take(&mut self.pending_code_hashes),
         });
-        self.bytes = 0;
+        self.pending_bytes = 0;
         Ok(())
     }
 
     /// Waits until the batch that was started last is durable.
     pub(super) fn wait(&mut self) -> Result<(), StorageError> {
-        let Some(batch) = self.writing.take() else {
+        let Some(batch) = self.batch_in_progress.take() else {
             return Ok(());
         };
         match batch.thread.join() {
             Ok(write_result) => Ok(write_result?),
-            Err(_) => Err(StorageError::fatal(FatalFault::Panic)),
+            Err(_) => Err(StorageError::fatal(FatalFault::ThreadPanic)),
         }
     }
 }
 
-impl Drop for CopyWriter {
+impl Drop for StateSyncWriter {
     /// Waits for the writing thread, because the next state sync opens the same file.
     fn drop(&mut self) {
         if let Err(error) = self.wait() {

@@ -33,20 +33,20 @@ use super::{
     epochs::Tip,
     error::RepairFault,
     follow::begins_epoch,
-    format::follow_format,
+    format::enable_compact_formats_if_allowed,
     layers::{Layers, StateAt},
-    open::{STATE_FILE, decode},
+    open::{STATE_FILE, decode_stored_block},
     priority::at_low_priority,
-    records::{RecordStore, Staging},
-    serve::Served,
+    records::{DraftStore, RecordStore},
+    serve::ServedCheckpoints,
 };
 
 /// Limit on the damaged heights that are remembered. The scrub finds the others later.
-pub(super) const MAX_NOTED: usize = 1_024;
+pub(super) const MAX_DAMAGED_HEIGHTS: usize = 1_024;
 
 /// The state behind every clone of a [`Chain`](crate::Chain). The crate's page lists the locks.
 #[derive(Debug)]
-pub(super) struct Inner {
+pub(super) struct SharedChainState {
     pub(super) spec: Arc<ChainSpec>,
     /// The data directory.
     pub(super) dir: PathBuf,
@@ -56,57 +56,57 @@ pub(super) struct Inner {
     /// Whether the state store is empty, because the node waits for the state of a peer.
     pub(super) lacks_state: AtomicBool,
     /// Whether the state stores that were set aside for a rebuild or a migration are all deleted.
-    pub(super) is_state_complete: AtomicBool,
-    pub(super) blocks: Arc<BlockLog>,
+    pub(super) are_replaced_stores_deleted: AtomicBool,
+    pub(super) block_log: Arc<BlockLog>,
     /// Read-locked while a block is built or executed on the tip, and write-locked to move the tip.
     pub(super) tip_lock: RwLock<()>,
     /// The last block that is applied.
     pub(super) tip: RwLock<Tip>,
     /// The last block that is durable and visible.
     pub(super) head: watch::Sender<Arc<Head>>,
-    pub(super) cache: Mutex<BlockCache>,
+    pub(super) block_cache: Mutex<BlockCache>,
     /// A block hash, and the parameters in that block's state. Every transaction needs them.
-    pub(super) params: Mutex<Option<(B256, ParamsSchedule)>>,
+    pub(super) params_cache: Mutex<Option<(B256, ParamsSchedule)>>,
     /// Hash of the epoch record under which the compact formats were last found to be forbidden.
     /// Only another record can allow them, so the state need not be read again until then.
-    pub(super) compact_refused_at: Mutex<Option<axolotl_common::Hash>>,
+    pub(super) record_forbidding_compact_formats: Mutex<Option<axolotl_common::Hash>>,
     /// The checkpoints that other nodes are copying by state sync.
-    pub(super) served: Mutex<Served>,
+    pub(super) served_checkpoints: Mutex<ServedCheckpoints>,
     /// Held while the lowest height with a block changes: by state sync, backfill or pruning.
-    pub(super) oldest_moves: Mutex<()>,
+    pub(super) oldest_block_lock: Mutex<()>,
     pub(super) checkpointer: Mutex<Checkpointer>,
-    pub(super) records: Mutex<RecordStore>,
-    pub(super) staging: Mutex<Staging>,
+    pub(super) record_store: Mutex<RecordStore>,
+    pub(super) draft_store: Mutex<DraftStore>,
     /// Heights of the blocks that were found damaged and have not been repaired yet.
-    pub(super) damaged: watch::Sender<BTreeSet<Height>>,
+    pub(super) damaged_heights: watch::Sender<BTreeSet<Height>>,
     /// The first fatal error. Once it is set, nothing more may be written.
-    pub(super) failed: OnceLock<Arc<FatalFault>>,
+    pub(super) fatal_fault: OnceLock<Arc<FatalFault>>,
     pub(super) metrics: ChainMetrics,
-    pub(super) genesis: Arc<StoredBlock>,
+    pub(super) genesis_block: Arc<StoredBlock>,
     /// Highest height in the block log when the chain was opened.
     pub(super) logged_height_at_open: Height,
     /// Position from which the block log was scanned when the chain was opened.
     pub(super) log_scan_start_at_open: u64,
     /// Epoch and height of the highest checkpoint that release 0.5 discarded because the block log
     /// had lost its blocks. Both are zero if there was none.
-    pub(super) reached: (Epoch, Height),
+    pub(super) discarded_checkpoint: (Epoch, Height),
     /// When a damaged or lost block was last found.
-    pub(super) damage_found: Mutex<Option<Instant>>,
+    pub(super) damage_last_found_at: Mutex<Option<Instant>>,
 }
 
-impl Inner {
+impl SharedChainState {
     pub(super) fn lacks_state(&self) -> bool {
         self.lacks_state.load(Ordering::Acquire)
     }
 
     /// Notes that the chain now has its state.
-    pub(super) fn has_state(&self) {
+    pub(super) fn mark_state_present(&self) {
         self.lacks_state.store(false, Ordering::Release);
     }
 
     /// Runs an execution on the tip, and keeps the tip from moving meanwhile. Fails if the chain
     /// has no state yet, because executing on the empty store would give a wrong result.
-    pub(super) fn on_tip(
+    pub(super) fn with_locked_tip(
         &self,
         execute: impl FnOnce(&Head, &dyn FlatState) -> Result<ExecutedBlock, ExecutionError>,
     ) -> Result<ExecutedBlock, ExecutionError> {
@@ -120,7 +120,7 @@ impl Inner {
     }
 
     pub(super) fn checkpoints(&self) -> Checkpoints<'_> {
-        Checkpoints { inner: self }
+        Checkpoints { shared: self }
     }
 
     pub(super) fn tip(&self) -> Tip {
@@ -135,29 +135,29 @@ impl Inner {
     }
 
     /// Returns the error of an earlier fatal failure, after which the disk must not be written.
-    pub(super) fn check(&self) -> Result<(), StorageError> {
-        match self.failed.get() {
+    pub(super) fn ensure_not_failed(&self) -> Result<(), StorageError> {
+        match self.fatal_fault.get() {
             Some(fault) => Err(StorageError::Fatal(Arc::clone(fault))),
             None => Ok(()),
         }
     }
 
     /// Passes a result through. If it is a fatal error, all later writes fail with that error.
-    pub(super) fn keep_failure<T>(
+    pub(super) fn remember_if_fatal<T>(
         &self,
         result: Result<T, StorageError>,
     ) -> Result<T, StorageError> {
         if let Err(error) = &result {
-            self.note_failure(error);
+            self.remember_fatal_error(error);
         }
         result
     }
 
     /// Remembers an error if it is fatal, so that all later writes fail with it.
-    pub(super) fn note_failure(&self, error: &StorageError) {
+    pub(super) fn remember_fatal_error(&self, error: &StorageError) {
         if let StorageError::Fatal(fault) = error {
             // Keep only the first fault: later ones may be its consequences.
-            let _ = self.failed.set(Arc::clone(fault));
+            let _ = self.fatal_fault.set(Arc::clone(fault));
         }
     }
 
@@ -174,7 +174,7 @@ impl Inner {
             &tip.header,
             tip.hash,
             &state,
-            tip.governance(&self.spec, &self.tip().sets),
+            tip.governance(&self.spec, &self.tip().validator_sets),
             block,
             limit,
             self.cores,
@@ -201,19 +201,19 @@ impl Inner {
 
         // A recovery or forced record changes the epoch without changing the tip's hash. A block
         // that lacks the record was executed before that, and belongs to the previous epoch.
-        if let Some(due_record) = &tip.due {
+        if let Some(due_record) = &tip.due_record {
             let carried_epoch = executed.block.record().map(|signed| signed.record.number);
             if carried_epoch != Some(due_record.record.number) {
                 return Err(not_on_tip());
             }
         }
 
-        self.log(&executed, &proof)?;
+        self.log_executed_block(&executed, &proof)?;
         self.apply(executed, proof)
     }
 
     /// Writes an executed block to the log.
-    pub(super) fn log(
+    pub(super) fn log_executed_block(
         &self,
         executed: &ExecutedBlock,
         proof: &BlockProof,
@@ -231,7 +231,7 @@ impl Inner {
         receipts: Option<&[Receipt]>,
     ) -> Result<(), StorageError> {
         let senders: Vec<_> = block.transactions.iter().map(|tx| tx.sender()).collect();
-        Ok(self.blocks.append(&NewBlock {
+        Ok(self.block_log.append(&NewBlock {
             height: Height(block.header.number),
             block: encoded_block,
             proof,
@@ -261,8 +261,8 @@ impl Inner {
         self.layers
             .apply((hash, &block, &receipts[..], begins_epoch), diff, reverse);
 
-        let new_tip = tip.above(&self.spec, &block, hash, &proof);
-        self.cache.lock().insert(Arc::new(StoredBlock {
+        let new_tip = tip.after_block(&self.spec, &block, hash, &proof);
+        self.block_cache.lock().insert(Arc::new(StoredBlock {
             block,
             hash,
             receipts,
@@ -281,9 +281,9 @@ impl Inner {
     pub(super) fn publish(&self) -> Result<(), StorageError> {
         // Read the tip before the sync, so that the sync covers every block that becomes visible.
         let tip = self.tip().head;
-        self.blocks.sync()?;
+        self.block_log.sync()?;
         self.head.send_if_modified(|head| {
-            let is_newer = tip.place() > head.place();
+            let is_newer = tip.height_and_epoch() > head.height_and_epoch();
             if is_newer {
                 *head = tip;
             }
@@ -291,7 +291,7 @@ impl Inner {
         });
 
         self.discard_replaced_state()?;
-        follow_format(self)?;
+        enable_compact_formats_if_allowed(self)?;
         self.checkpoints().start_if_due()
     }
 
@@ -308,14 +308,14 @@ impl Inner {
         let store = self.layers.store();
 
         // The store allows one writer at a time, so a paced checkpoint would hold up this write.
-        self.checkpointer.lock().hurry();
+        self.checkpointer.lock().stop_pacing();
         at_low_priority(|| write(&store))??;
 
         // With this lock, a concurrent checkpoint has either installed its view of the store
         // already, or takes that view later, with this write in it.
-        let _view_order_guard = self.layers.order_views();
+        let _view_order_guard = self.layers.lock_view_order();
         let (_, base) = store.base()?;
-        self.layers.refresh(base);
+        self.layers.refresh_base(base);
         Ok(())
     }
 
@@ -326,7 +326,8 @@ impl Inner {
             .logged_height_at_open
             .max(self.spec.origin().first_block());
         let head_height = self.head.borrow().height();
-        if head_height < required_height || self.is_state_complete.load(Ordering::Relaxed) {
+        if head_height < required_height || self.are_replaced_stores_deleted.load(Ordering::Relaxed)
+        {
             return Ok(());
         }
 
@@ -338,24 +339,28 @@ impl Inner {
         // and then that store is the only trace of the lost blocks.
         if head_height > required_height {
             access.change(|| Replaced::Unusable.discard(&store_path))?;
-            self.is_state_complete.store(true, Ordering::Relaxed);
+            self.are_replaced_stores_deleted
+                .store(true, Ordering::Relaxed);
         }
         Ok(())
     }
 
     /// Reads a block from the log and decodes it, bypassing the cache.
-    pub(super) fn stored(&self, height: Height) -> Result<Option<StoredBlock>, StorageError> {
-        let Some(record) = self.blocks.read(height)? else {
+    pub(super) fn read_block(&self, height: Height) -> Result<Option<StoredBlock>, StorageError> {
+        let Some(record) = self.block_log.read(height)? else {
             return Ok(None);
         };
-        self.decoded(&record).map(Some)
+        self.decode_with_failures(&record).map(Some)
     }
 
     /// Decodes a record of the block log, and adds the reasons for which its transactions failed.
-    pub(super) fn decoded(&self, record: &BlockRecord) -> Result<StoredBlock, StorageError> {
-        let mut stored = decode(&self.spec, record)?;
+    pub(super) fn decode_with_failures(
+        &self,
+        record: &BlockRecord,
+    ) -> Result<StoredBlock, StorageError> {
+        let mut stored = decode_stored_block(&self.spec, record)?;
         if failures::are_missing(&stored.receipts)
-            && let Some(encoded) = self.blocks.failures(record.height())?
+            && let Some(encoded) = self.block_log.failures(record.height())?
         {
             failures::attach(&mut stored.receipts, &encoded);
         }
@@ -364,17 +369,17 @@ impl Inner {
 
     /// Reads an encoded block, with the epoch records that took effect directly below it.
     pub(super) fn raw_block(&self, height: Height) -> Result<Option<RawBlock>, StorageError> {
-        let Some(record) = self.blocks.read(height)? else {
+        let Some(record) = self.block_log.read(height)? else {
             return Ok(None);
         };
 
-        let proof = record.proof().map_err(|why| damaged(&record, why))?;
+        let proof = record.proof().map_err(|why| damage_error(&record, why))?;
         let parent_height = Height(height.0 - 1);
         Ok(Some(RawBlock {
             records: self
-                .records
+                .record_store
                 .lock()
-                .at(parent_height, MAX_RECORDS_AHEAD_BYTES)?,
+                .at_base(parent_height, MAX_RECORDS_AHEAD_BYTES)?,
             block: Bytes::copy_from_slice(record.block()),
             proof,
         }))
@@ -382,9 +387,15 @@ impl Inner {
 
     /// Reads the block whose state is served for state sync. If epoch records took effect directly
     /// above the block, it comes with those instead of the ones below it.
-    pub(super) fn served_block(&self, height: Height) -> Result<Option<RawBlock>, StorageError> {
+    pub(super) fn raw_block_for_state_sync(
+        &self,
+        height: Height,
+    ) -> Result<Option<RawBlock>, StorageError> {
         let mut block = self.raw_block(height)?;
-        let records_above = self.records.lock().at(height, MAX_RECORDS_AHEAD_BYTES)?;
+        let records_above = self
+            .record_store
+            .lock()
+            .at_base(height, MAX_RECORDS_AHEAD_BYTES)?;
 
         // The peer still gets the records below, along with the blocks that begin epochs.
         if let Some(block) = &mut block
@@ -396,21 +407,21 @@ impl Inner {
     }
 
     pub(super) fn note_damage_found(&self) {
-        *self.damage_found.lock() = Some(Instant::now());
+        *self.damage_last_found_at.lock() = Some(Instant::now());
     }
 
     /// Passes the result of a read through. If it reports a damaged block, notes that for repair.
-    pub(super) fn note_damage<T>(
+    pub(super) fn note_if_damaged<T>(
         &self,
         read_result: Result<T, StorageError>,
     ) -> Result<T, StorageError> {
         if let Err(StorageError::Damaged { height, .. }) = &read_result {
             self.note_damage_found();
-            self.damaged.send_if_modified(|damaged_heights| {
+            self.damaged_heights.send_if_modified(|damaged_heights| {
                 if !damaged_heights.insert(*height) {
                     return false;
                 }
-                if damaged_heights.len() <= MAX_NOTED {
+                if damaged_heights.len() <= MAX_DAMAGED_HEIGHTS {
                     return true;
                 }
 
@@ -424,7 +435,7 @@ impl Inner {
 }
 
 /// Decodes the receipts that came with a block, if any did, and verifies them against the block.
-pub(super) fn receipts_of(
+pub(super) fn decode_verified_receipts(
     block: &Block,
     encoded_receipts: Option<&Bytes>,
 ) -> Result<Option<Vec<Receipt>>, RepairFault> {
@@ -438,7 +449,7 @@ pub(super) fn receipts_of(
 }
 
 /// Returns the error for a record of the block log that could be read, but has invalid contents.
-pub(super) fn damaged(record: &BlockRecord, why: RecordFault) -> StorageError {
+pub(super) fn damage_error(record: &BlockRecord, why: RecordFault) -> StorageError {
     StorageError::Damaged {
         height: record.height(),
         position: 0,

@@ -20,16 +20,16 @@ use axolotl_ledger::peek_header;
 use axolotl_network::{Fault, SyncBlock, limits::MAX_SYNC_RESPONSE_BYTES};
 
 use super::{
-    copy::{Copied, SyncMode},
+    state_sync::{StateSyncOutcome, SyncMode},
     status::SyncStatus,
 };
 
 /// Limit on the blocks in a range, and thus in one request.
-pub(crate) const RANGE_BLOCKS: u64 = 128;
+pub(crate) const MAX_RANGE_BLOCKS: u64 = 128;
 /// No new range is planned while this many are unrequested, requested or waiting to be applied.
 pub(crate) const MAX_RANGES: usize = 16;
 /// Limit on the unanswered requests to one peer.
-pub(crate) const MAX_OPEN_PER_PEER: usize = 2;
+pub(crate) const MAX_OPEN_REQUESTS_PER_PEER: usize = 2;
 /// Limit on the size of the blocks that wait to be applied. An unanswered request counts as an
 /// answer of the maximum size. At the limit, only the range that is to be applied next is
 /// requested.
@@ -39,73 +39,73 @@ pub(crate) const MAX_PEERS: usize = 256;
 /// Timeout of a request, after which its range is requested from another peer.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(6);
 /// Back-off after a peer's first strike. It doubles with each further strike.
-pub(crate) const REST_MIN: Duration = Duration::from_millis(200);
+pub(crate) const MIN_BACKOFF: Duration = Duration::from_millis(200);
 /// Longest back-off of a peer.
-pub(crate) const REST_MAX: Duration = Duration::from_secs(30);
+pub(crate) const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// A node that is this many blocks behind starts to fetch immediately.
-pub(crate) const LAG_AT_ONCE: u64 = 8;
-/// A node that is fewer than [`LAG_AT_ONCE`] blocks behind starts to fetch only after this long
+pub(crate) const IMMEDIATE_FETCH_LAG_BLOCKS: u64 = 8;
+/// A node that is fewer than [`IMMEDIATE_FETCH_LAG_BLOCKS`] blocks behind starts to fetch only after this long
 /// without a new block, because consensus usually delivers the missing blocks.
-pub(crate) const TIMEOUT: Duration = Duration::from_millis(500);
-/// Replaces [`TIMEOUT`] if consensus has seen messages of a later height.
-pub(crate) const HINT_TIMEOUT: Duration = Duration::from_millis(100);
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_millis(500);
+/// Replaces [`STALL_TIMEOUT`] if consensus has seen messages of a later height.
+pub(crate) const HINTED_STALL_TIMEOUT: Duration = Duration::from_millis(100);
 /// If no connected peer has the next block, it counts as pruned everywhere once the tip has stood
 /// still for this long. Until then, a peer that has the block may still connect.
-pub(crate) const GONE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const PRUNED_BLOCK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for which the node fetches blocks before it tries state sync again, after state sync has
 /// succeeded or has failed with every peer. An earlier attempt could find that peers serve no newer
 /// state than the node has.
-pub(crate) const COPY_PAUSE: Duration = Duration::from_secs(30);
-/// Replaces [`COPY_PAUSE`] after a failure if the node has no state, and so cannot execute blocks
+pub(crate) const STATE_SYNC_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// Replaces [`STATE_SYNC_RETRY_INTERVAL`] after a failure if the node has no state, and so cannot execute blocks
 /// meanwhile. A peer that had no checkpoint to serve writes one when it is asked.
-pub(crate) const STATE_PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const FIRST_STATE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// A new node switches to state sync once its fetched blocks hold this much gas, however few they
 /// are: 10,000 transfers, which take a second or more to execute. Downloading what blocks wrote is
 /// much faster than executing them, and a node that joins a large genesis uses state sync anyway.
-pub(crate) const FRESH_GAS: u64 = 210_000_000;
+pub(crate) const NEW_NODE_STATE_SYNC_GAS: u64 = 210_000_000;
 /// Shortest interval at which peers are asked for their statuses again, when consensus has seen
 /// greater heights than the peers report.
-pub(crate) const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) const STATUS_REFRESH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Identifies a request for blocks.
 pub(crate) type RequestId = u64;
 
 /// An input of the state machine.
 #[derive(Debug)]
-pub(crate) enum Input {
+pub(crate) enum SyncInput {
     /// A peer reports the height of its chain.
-    Claim(PublicKey, Height),
+    PeerHeight(PublicKey, Height),
     /// A connected peer reports the height of the oldest block that it holds.
-    Oldest(PublicKey, Height),
+    PeerOldestBlock(PublicKey, Height),
     /// A peer is no longer connected.
-    Gone(PublicKey),
+    PeerDisconnected(PublicKey),
     /// A request was answered with these blocks.
     Answer(RequestId, Vec<SyncBlock>),
     /// A request failed. If the peer was at fault, the network has already charged it.
-    Failed(RequestId),
-    /// The batch of [`Action::Apply`] was applied, completely or in part.
-    Applied {
+    RequestFailed(RequestId),
+    /// The batch of [`SyncAction::Apply`] was applied, completely or in part.
+    BatchApplied {
         /// Height of the chain afterwards.
         tip: Height,
         /// Whether a block of the batch was invalid, which is the fault of the peer that sent it.
-        refused: bool,
+        has_invalid_block: bool,
     },
     /// State sync has ended, successfully or not.
-    Copied(Copied),
+    StateSyncEnded(StateSyncOutcome),
     /// Consensus has committed this height.
     Committed(Height),
     /// Consensus has seen an authenticated message of this later height.
-    Behind(Height),
+    LaterHeightSeen(Height),
     /// Time has passed.
     Tick,
 }
 
 /// An action that the runner must perform.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Action {
+pub(crate) enum SyncAction {
     /// Request blocks from a peer.
     Request {
-        /// The ID to pass back in [`Input::Answer`] or [`Input::Failed`].
+        /// The ID to pass back in [`SyncInput::Answer`] or [`SyncInput::RequestFailed`].
         id: RequestId,
         /// The peer to ask.
         peer: PublicKey,
@@ -119,52 +119,54 @@ pub(crate) enum Action {
     Apply(Vec<SyncBlock>),
     /// Run state sync, trying these peers until one succeeds. No blocks are requested until state
     /// sync has ended.
-    Copy(Vec<PublicKey>),
+    StartStateSync(Vec<PublicKey>),
     /// Report a peer's fault to the network, which may ban the peer.
-    Charge(PublicKey, Fault),
+    ChargePeer(PublicKey, Fault),
     /// Ask a peer for its status.
-    Refresh(PublicKey),
+    RequestStatus(PublicKey),
 }
 
 /// What block sync knows about a connected peer.
 #[derive(Debug, Default)]
-struct Peer {
+struct SyncPeer {
     /// Height of the oldest block that the peer holds.
-    oldest: u64,
+    oldest_height: u64,
     /// Height of the peer's chain according to its status. Nothing proves this height.
-    claim: u64,
+    reported_height: u64,
     /// Number of requests that the peer has yet to answer.
-    open: usize,
+    open_requests: usize,
     /// Number of the peer's failures. Each of its batches that proves valid removes one.
     strikes: u32,
-    rests_until: Duration,
+    backoff_until: Duration,
 }
 
-impl Peer {
+impl SyncPeer {
     fn is_in_backoff(&self, now: Duration) -> bool {
-        now < self.rests_until
+        now < self.backoff_until
     }
 
     /// Returns whether the peer can be sent a request now for blocks from `first_height` on.
     fn can_serve(&self, now: Duration, first_height: u64) -> bool {
-        let has_first_block = (self.oldest..=self.claim).contains(&first_height);
-        has_first_block && self.open < MAX_OPEN_PER_PEER && !self.is_in_backoff(now)
+        let has_first_block = (self.oldest_height..=self.reported_height).contains(&first_height);
+        has_first_block
+            && self.open_requests < MAX_OPEN_REQUESTS_PER_PEER
+            && !self.is_in_backoff(now)
     }
 }
 
 /// How far the fetching of a range has progressed.
 #[derive(Debug)]
-enum Stage {
+enum RangeStage {
     /// The range has yet to be requested, if possible from a peer that is not in this set.
-    Wanted(BTreeSet<PublicKey>),
+    Unrequested(BTreeSet<PublicKey>),
     /// The range was requested, and the answer is outstanding.
-    Asked {
+    Requested {
         id: RequestId,
         peer: PublicKey,
         deadline: Duration,
     },
     /// The blocks have arrived, and wait to be applied.
-    Ready {
+    Received {
         peer: PublicKey,
         blocks: Vec<SyncBlock>,
         bytes: usize,
@@ -176,31 +178,31 @@ enum Stage {
 
 /// Consecutive blocks that are fetched with one request.
 #[derive(Debug)]
-struct Range {
+struct SyncRange {
     /// Height of the last block. That of the first block is the key under which the range is
     /// stored.
-    end: u64,
-    stage: Stage,
+    last_height: u64,
+    stage: RangeStage,
 }
 
-/// The state machine of block sync. Inputs reach it through [`SyncState::step`].
+/// The state machine of block sync. Inputs reach it through [`SyncMachine::step`].
 #[derive(Debug)]
-pub(crate) struct SyncState {
+pub(crate) struct SyncMachine {
     /// Height of this node's chain.
     tip: u64,
     /// When the tip last advanced.
-    moved: Duration,
-    peers: BTreeMap<PublicKey, Peer>,
+    tip_advanced_at: Duration,
+    peers: BTreeMap<PublicKey, SyncPeer>,
     /// The ranges by their first height. They neither overlap nor leave gaps.
-    ranges: BTreeMap<u64, Range>,
+    ranges: BTreeMap<u64, SyncRange>,
     /// The peer that sent the batch that is being applied, and the last height of that batch.
-    applying: Option<(PublicKey, u64)>,
+    batch_being_applied: Option<(PublicKey, u64)>,
     /// Highest height of which consensus has seen an authenticated message.
-    hint: u64,
+    highest_height_seen: u64,
     /// When the peers were last asked for their statuses.
-    refreshed: Option<Duration>,
+    statuses_requested_at: Option<Duration>,
     /// Whether sync is catching up with the target, instead of leaving new blocks to consensus.
-    active: bool,
+    is_catching_up: bool,
     mode: SyncMode,
     origin: Origin,
     /// Whether the chain has no state. It then uses state sync however few blocks it lacks, and
@@ -208,72 +210,77 @@ pub(crate) struct SyncState {
     lacks_state: bool,
     /// Whether the node started without blocks, and has neither caught up nor completed a state
     /// sync since.
-    is_fresh: bool,
+    is_new_node: bool,
     /// Whether state sync is running.
-    copying: bool,
+    is_state_sync_running: bool,
     /// Peers that were chosen for state sync and have not delivered a state. At most [`MAX_PEERS`].
-    without_state: BTreeSet<PublicKey>,
+    peers_tried_for_state: BTreeSet<PublicKey>,
     /// State sync does not start before this time.
-    copies_from: Duration,
-    next_id: RequestId,
+    state_sync_not_before: Duration,
+    next_request_id: RequestId,
 }
 
-impl SyncState {
+impl SyncMachine {
     /// Creates a machine that fetches every block above `tip`, and never uses state sync.
     pub(crate) fn new(tip: Height) -> Self {
         Self {
             tip: tip.0,
-            moved: Duration::ZERO,
+            tip_advanced_at: Duration::ZERO,
             peers: BTreeMap::new(),
             ranges: BTreeMap::new(),
-            applying: None,
-            hint: 0,
-            refreshed: None,
-            active: false,
+            batch_being_applied: None,
+            highest_height_seen: 0,
+            statuses_requested_at: None,
+            is_catching_up: false,
             mode: SyncMode::Full,
             origin: Origin::ZERO,
             lacks_state: false,
-            is_fresh: false,
-            copying: false,
-            without_state: BTreeSet::new(),
-            copies_from: Duration::ZERO,
-            next_id: 0,
+            is_new_node: false,
+            is_state_sync_running: false,
+            peers_tried_for_state: BTreeSet::new(),
+            state_sync_not_before: Duration::ZERO,
+            next_request_id: 0,
         }
     }
 
     /// Allows state sync according to `mode`, for a chain that starts at `origin`.
-    pub(crate) fn copying(mut self, mode: SyncMode, origin: Origin) -> Self {
+    pub(crate) fn with_state_sync(mut self, mode: SyncMode, origin: Origin) -> Self {
         self.mode = mode;
         self.origin = origin;
-        self.is_fresh = mode != SyncMode::Full && self.tip == origin.height().0;
+        self.is_new_node = mode != SyncMode::Full && self.tip == origin.height().0;
         self
     }
 
     /// Records whether the chain has no state. The runner calls this before each step.
-    pub(crate) fn note_state(&mut self, lacks_state: bool) {
+    pub(crate) fn set_lacks_state(&mut self, lacks_state: bool) {
         self.lacks_state = lacks_state;
     }
 
     /// Handles an input, and returns the actions to perform.
-    pub(crate) fn step(&mut self, now: Duration, input: Input) -> Vec<Action> {
+    pub(crate) fn step(&mut self, now: Duration, input: SyncInput) -> Vec<SyncAction> {
         let mut actions = Vec::new();
         match input {
-            Input::Claim(key, height) => self.on_peer_height(key, height.0),
-            Input::Oldest(key, height) => {
+            SyncInput::PeerHeight(key, height) => self.on_peer_height(key, height.0),
+            SyncInput::PeerOldestBlock(key, height) => {
                 if let Some(peer) = self.peers.get_mut(&key) {
-                    peer.oldest = height.0;
+                    peer.oldest_height = height.0;
                 }
             }
-            Input::Gone(key) => self.on_peer_disconnected(&key),
-            Input::Answer(id, blocks) => self.on_answer(now, id, blocks, &mut actions),
-            Input::Failed(id) => self.on_request_failed(now, id),
-            Input::Applied { tip, refused } => {
+            SyncInput::PeerDisconnected(key) => self.on_peer_disconnected(&key),
+            SyncInput::Answer(id, blocks) => self.on_answer(now, id, blocks, &mut actions),
+            SyncInput::RequestFailed(id) => self.on_request_failed(now, id),
+            SyncInput::BatchApplied {
+                tip,
+                has_invalid_block: refused,
+            } => {
                 self.on_batch_applied(now, tip.0, refused, &mut actions);
             }
-            Input::Copied(outcome) => self.on_state_sync_ended(now, &outcome),
-            Input::Committed(height) => self.advance_tip(now, height.0),
-            Input::Behind(height) => self.hint = self.hint.max(height.0),
-            Input::Tick => self.expire_requests(now),
+            SyncInput::StateSyncEnded(outcome) => self.on_state_sync_ended(now, &outcome),
+            SyncInput::Committed(height) => self.advance_tip(now, height.0),
+            SyncInput::LaterHeightSeen(height) => {
+                self.highest_height_seen = self.highest_height_seen.max(height.0);
+            }
+            SyncInput::Tick => self.expire_requests(now),
         }
 
         // Whatever the input was, derive the next actions from the new state.
@@ -288,13 +295,16 @@ impl SyncState {
     }
 
     /// Returns whether no block is missing or being fetched, so that a tick would change nothing.
-    pub(crate) fn is_at_rest(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         if self.is_syncing() || !self.ranges.is_empty() {
             return false;
         }
 
         // Peers in back-off count too, because only a tick would notice that the back-off is over.
-        let is_any_peer_ahead = self.peers.values().any(|peer| peer.claim > self.tip);
+        let is_any_peer_ahead = self
+            .peers
+            .values()
+            .any(|peer| peer.reported_height > self.tip);
         !is_any_peer_ahead && self.hinted_tip() <= self.tip
     }
 
@@ -303,14 +313,14 @@ impl SyncState {
         SyncStatus {
             tip: Height(self.tip),
             target: Height(self.target(now).max(self.tip)),
-            syncing: self.is_syncing(),
-            peers: self.peers.len(),
-            copied: None,
+            is_syncing: self.is_syncing(),
+            peer_count: self.peers.len(),
+            state_sync_progress: None,
         }
     }
 
     fn is_syncing(&self) -> bool {
-        self.active || self.copying || self.lacks_state
+        self.is_catching_up || self.is_state_sync_running || self.lacks_state
     }
 
     /// Returns the highest height that a peer reports, ignoring peers in back-off. Returns 0 if
@@ -319,7 +329,7 @@ impl SyncState {
         self.peers
             .values()
             .filter(|peer| !peer.is_in_backoff(now))
-            .map(|peer| peer.claim)
+            .map(|peer| peer.reported_height)
             .max()
             .unwrap_or(0)
     }
@@ -327,20 +337,20 @@ impl SyncState {
     /// Returns the highest block that consensus messages show another node to hold. A node that
     /// sends a message for height `h` holds block `h - 1`.
     fn hinted_tip(&self) -> u64 {
-        self.hint.saturating_sub(1)
+        self.highest_height_seen.saturating_sub(1)
     }
 
     fn time_since_tip_advanced(&self, now: Duration) -> Duration {
-        now.saturating_sub(self.moved)
+        now.saturating_sub(self.tip_advanced_at)
     }
 
     fn on_peer_height(&mut self, key: PublicKey, height: u64) {
         if let Some(peer) = self.peers.get_mut(&key) {
-            peer.claim = height;
+            peer.reported_height = height;
         } else if self.peers.len() < MAX_PEERS {
-            let peer = Peer {
-                claim: height,
-                ..Peer::default()
+            let peer = SyncPeer {
+                reported_height: height,
+                ..SyncPeer::default()
             };
             self.peers.insert(key, peer);
         }
@@ -350,8 +360,8 @@ impl SyncState {
     fn on_peer_disconnected(&mut self, key: &PublicKey) {
         self.peers.remove(key);
         for range in self.ranges.values_mut() {
-            if matches!(&range.stage, Stage::Asked { peer, .. } if peer == key) {
-                range.stage = Stage::Wanted(BTreeSet::new());
+            if matches!(&range.stage, RangeStage::Requested { peer, .. } if peer == key) {
+                range.stage = RangeStage::Unrequested(BTreeSet::new());
             }
         }
     }
@@ -361,15 +371,15 @@ impl SyncState {
     /// request is no longer open.
     fn close_request(&mut self, request_id: RequestId) -> Option<(u64, PublicKey)> {
         let (first_height, range) = self.ranges.iter_mut().find(
-            |(_, range)| matches!(&range.stage, Stage::Asked { id, .. } if *id == request_id),
+            |(_, range)| matches!(&range.stage, RangeStage::Requested { id, .. } if *id == request_id),
         )?;
-        let Stage::Asked { peer: key, .. } = range.stage else {
+        let RangeStage::Requested { peer: key, .. } = range.stage else {
             return None;
         };
 
-        range.stage = Stage::Wanted(BTreeSet::from([key]));
+        range.stage = RangeStage::Unrequested(BTreeSet::from([key]));
         if let Some(peer) = self.peers.get_mut(&key) {
-            peer.open = peer.open.saturating_sub(1);
+            peer.open_requests = peer.open_requests.saturating_sub(1);
         }
         Some((*first_height, key))
     }
@@ -377,8 +387,8 @@ impl SyncState {
     /// Gives a peer that has failed a strike, and starts its back-off.
     fn back_off(&mut self, now: Duration, key: &PublicKey) {
         if let Some(peer) = self.peers.get_mut(key) {
-            let backoff = REST_MIN * 2u32.saturating_pow(peer.strikes.min(16));
-            peer.rests_until = now + backoff.min(REST_MAX);
+            let backoff = MIN_BACKOFF * 2u32.saturating_pow(peer.strikes.min(16));
+            peer.backoff_until = now + backoff.min(MAX_BACKOFF);
             peer.strikes += 1;
         }
     }
@@ -390,7 +400,7 @@ impl SyncState {
         now: Duration,
         id: RequestId,
         blocks: Vec<SyncBlock>,
-        actions: &mut Vec<Action>,
+        actions: &mut Vec<SyncAction>,
     ) {
         let Some((first_height, sender)) = self.close_request(id) else {
             return;
@@ -398,15 +408,15 @@ impl SyncState {
         let last_requested = self
             .ranges
             .get(&first_height)
-            .map_or(first_height, |range| range.end);
+            .map_or(first_height, |range| range.last_height);
 
         // The peer reported these blocks, but does not deliver them. Assume that its chain ends
         // below them, until its next status says otherwise.
         if blocks.is_empty() {
             if let Some(peer) = self.peers.get_mut(&sender) {
-                peer.claim = peer.claim.min(first_height - 1);
+                peer.reported_height = peer.reported_height.min(first_height - 1);
             }
-            actions.push(Action::Charge(sender, Fault::Unanswered));
+            actions.push(SyncAction::ChargePeer(sender, Fault::Unanswered));
             self.back_off(now, &sender);
             return;
         }
@@ -416,15 +426,15 @@ impl SyncState {
         let has_too_many_blocks = block_count > last_requested - first_height + 1;
         let heights = blocks.iter().map(|block| block.height().0);
         if has_too_many_blocks || !heights.eq(first_height..first_height + block_count) {
-            actions.push(Action::Charge(sender, Fault::InvalidBlock));
+            actions.push(SyncAction::ChargePeer(sender, Fault::InvalidBlock));
             self.back_off(now, &sender);
             return;
         }
 
         let last_received = first_height + block_count - 1;
-        let received = Range {
-            end: last_received,
-            stage: Stage::Ready {
+        let received = SyncRange {
+            last_height: last_received,
+            stage: RangeStage::Received {
                 peer: sender,
                 bytes: total_bytes(&blocks),
                 gas: total_gas(&blocks),
@@ -435,9 +445,9 @@ impl SyncState {
 
         // The blocks that a short answer left out become a range of their own.
         if last_received < last_requested {
-            let remainder = Range {
-                end: last_requested,
-                stage: Stage::Wanted(BTreeSet::new()),
+            let remainder = SyncRange {
+                last_height: last_requested,
+                stage: RangeStage::Unrequested(BTreeSet::new()),
             };
             self.ranges.insert(last_received + 1, remainder);
         }
@@ -454,21 +464,21 @@ impl SyncState {
         now: Duration,
         tip: u64,
         has_invalid_block: bool,
-        actions: &mut Vec<Action>,
+        actions: &mut Vec<SyncAction>,
     ) {
         self.advance_tip(now, tip);
-        let Some((sender, batch_end)) = self.applying.take() else {
+        let Some((sender, batch_end)) = self.batch_being_applied.take() else {
             return;
         };
 
         if has_invalid_block {
-            actions.push(Action::Charge(sender, Fault::InvalidBlock));
+            actions.push(SyncAction::ChargePeer(sender, Fault::InvalidBlock));
             self.back_off(now, &sender);
 
             // Discard the other buffered blocks from this peer, which are not worth verifying.
             for range in self.ranges.values_mut() {
-                if matches!(&range.stage, Stage::Ready { peer, .. } if *peer == sender) {
-                    range.stage = Stage::Wanted(BTreeSet::from([sender]));
+                if matches!(&range.stage, RangeStage::Received { peer, .. } if *peer == sender) {
+                    range.stage = RangeStage::Unrequested(BTreeSet::from([sender]));
                 }
             }
         } else if let Some(peer) = self.peers.get_mut(&sender) {
@@ -477,9 +487,9 @@ impl SyncState {
 
         // Request the part of the batch that was not applied again, preferably from another peer.
         if self.tip < batch_end {
-            let remainder = Range {
-                end: batch_end,
-                stage: Stage::Wanted(BTreeSet::from([sender])),
+            let remainder = SyncRange {
+                last_height: batch_end,
+                stage: RangeStage::Unrequested(BTreeSet::from([sender])),
             };
             self.ranges.insert(self.tip + 1, remainder);
         }
@@ -487,16 +497,16 @@ impl SyncState {
 
     /// Handles the end of state sync. If it has delivered no state, the next attempt tries the
     /// peers that have connected meanwhile.
-    fn on_state_sync_ended(&mut self, now: Duration, outcome: &Copied) {
-        self.copying = false;
-        for key in &outcome.failed {
+    fn on_state_sync_ended(&mut self, now: Duration, outcome: &StateSyncOutcome) {
+        self.is_state_sync_running = false;
+        for key in &outcome.failed_peers {
             self.back_off(now, key);
         }
 
-        if let Some(new_tip) = outcome.tip {
-            self.is_fresh = false;
-            self.without_state.clear();
-            self.copies_from = now + COPY_PAUSE;
+        if let Some(new_tip) = outcome.new_tip {
+            self.is_new_node = false;
+            self.peers_tried_for_state.clear();
+            self.state_sync_not_before = now + STATE_SYNC_RETRY_INTERVAL;
             self.advance_tip(now, new_tip.0);
         }
     }
@@ -504,7 +514,7 @@ impl SyncState {
     fn advance_tip(&mut self, now: Duration, tip: u64) {
         if tip > self.tip {
             self.tip = tip;
-            self.moved = now;
+            self.tip_advanced_at = now;
         }
     }
 
@@ -514,7 +524,7 @@ impl SyncState {
             .ranges
             .values()
             .filter_map(|range| match range.stage {
-                Stage::Asked { id, deadline, .. } if deadline <= now => Some(id),
+                RangeStage::Requested { id, deadline, .. } if deadline <= now => Some(id),
                 _ => None,
             })
             .collect();
@@ -532,27 +542,27 @@ impl SyncState {
     fn trim_ranges_to_tip(&mut self) {
         while let Some(mut entry) = self.ranges.first_entry() {
             let first_height = *entry.key();
-            let last_height = entry.get().end;
+            let last_height = entry.get().last_height;
             if first_height > self.tip {
                 break;
             }
 
             // The chain holds the whole range. Drop the range, and its request if one is open.
             if last_height <= self.tip {
-                if let Stage::Asked { peer: key, .. } = entry.remove().stage
+                if let RangeStage::Requested { peer: key, .. } = entry.remove().stage
                     && let Some(peer) = self.peers.get_mut(&key)
                 {
-                    peer.open = peer.open.saturating_sub(1);
+                    peer.open_requests = peer.open_requests.saturating_sub(1);
                 }
                 continue;
             }
 
             // The chain holds only the first part of the range. Make the range start above the tip.
             match &mut entry.get_mut().stage {
-                Stage::Wanted(_) => {}
+                RangeStage::Unrequested(_) => {}
                 // The answer will start at the requested height, so trim only once it has arrived.
-                Stage::Asked { .. } => break,
-                Stage::Ready {
+                RangeStage::Requested { .. } => break,
+                RangeStage::Received {
                     blocks, bytes, gas, ..
                 } => {
                     let obsolete_count = (self.tip - first_height + 1) as usize;
@@ -570,26 +580,27 @@ impl SyncState {
     fn start_or_stop_catching_up(&mut self, now: Duration) {
         let target = self.target(now);
         if target <= self.tip {
-            self.active = false;
+            self.is_catching_up = false;
 
             // A new node has caught up only if some peer reports a block. The target is also low
             // while no peer is known yet, or while all peers are in back-off.
             if target > self.origin.height().0 {
-                self.is_fresh = false;
+                self.is_new_node = false;
             }
-        } else if !self.active {
+        } else if !self.is_catching_up {
             let stalled_for = self.time_since_tip_advanced(now);
-            let is_far_behind = target - self.tip >= LAG_AT_ONCE;
-            let is_stalled = stalled_for >= TIMEOUT;
-            let is_behind_consensus = self.hinted_tip() > self.tip && stalled_for >= HINT_TIMEOUT;
-            self.active = is_far_behind || is_stalled || is_behind_consensus;
+            let is_far_behind = target - self.tip >= IMMEDIATE_FETCH_LAG_BLOCKS;
+            let is_stalled = stalled_for >= STALL_TIMEOUT;
+            let is_behind_consensus =
+                self.hinted_tip() > self.tip && stalled_for >= HINTED_STALL_TIMEOUT;
+            self.is_catching_up = is_far_behind || is_stalled || is_behind_consensus;
         }
 
         // Drop the unrequested ranges at the end, which sync no longer means to fetch. Ranges that
         // were requested or have arrived are kept, because their blocks may still be useful.
-        if !self.active {
+        if !self.is_catching_up {
             while let Some(entry) = self.ranges.last_entry() {
-                if !matches!(entry.get().stage, Stage::Wanted(_)) {
+                if !matches!(entry.get().stage, RangeStage::Unrequested(_)) {
                     break;
                 }
                 entry.remove();
@@ -599,14 +610,16 @@ impl SyncState {
 
     /// Asks all peers for their statuses, if the tip is stalled and consensus messages show a block
     /// that no peer has reported. Sync requests a block only from a peer that has reported it.
-    fn refresh_stale_statuses(&mut self, now: Duration, actions: &mut Vec<Action>) {
+    fn refresh_stale_statuses(&mut self, now: Duration, actions: &mut Vec<SyncAction>) {
         let are_statuses_stale = self.hinted_tip() > self.target(now).max(self.tip);
-        let is_stalled = self.time_since_tip_advanced(now) >= HINT_TIMEOUT;
-        let is_refresh_due = self.refreshed.is_none_or(|at| now - at >= REFRESH_INTERVAL);
+        let is_stalled = self.time_since_tip_advanced(now) >= HINTED_STALL_TIMEOUT;
+        let is_refresh_due = self
+            .statuses_requested_at
+            .is_none_or(|at| now - at >= STATUS_REFRESH_INTERVAL);
 
         if are_statuses_stale && is_stalled && is_refresh_due {
-            self.refreshed = Some(now);
-            actions.extend(self.peers.keys().map(|key| Action::Refresh(*key)));
+            self.statuses_requested_at = Some(now);
+            actions.extend(self.peers.keys().map(|key| SyncAction::RequestStatus(*key)));
         }
     }
 
@@ -614,29 +627,29 @@ impl SyncState {
     fn prefers_state_sync_to(&self, height: u64) -> bool {
         let needs_first_state =
             self.lacks_state && self.mode != SyncMode::Full && height > self.tip;
-        needs_first_state || self.mode.copies(self.origin, self.tip, height)
+        needs_first_state || self.mode.prefers_state_sync(self.origin, self.tip, height)
     }
 
     /// Switches from fetching blocks to state sync if the node is far behind, in blocks or in gas,
     /// or if every peer has pruned the next block.
-    fn start_state_sync_if_due(&mut self, now: Duration, actions: &mut Vec<Action>) {
-        let is_busy = self.copying || self.applying.is_some();
-        if !self.active || is_busy || now < self.copies_from {
+    fn start_state_sync_if_due(&mut self, now: Duration, actions: &mut Vec<SyncAction>) {
+        let is_busy = self.is_state_sync_running || self.batch_being_applied.is_some();
+        if !self.is_catching_up || is_busy || now < self.state_sync_not_before {
             return;
         }
 
-        let mut peers_ahead: Vec<(&PublicKey, &Peer)> = self
+        let mut peers_ahead: Vec<(&PublicKey, &SyncPeer)> = self
             .peers
             .iter()
-            .filter(|(_, peer)| !peer.is_in_backoff(now) && peer.claim > self.tip)
+            .filter(|(_, peer)| !peer.is_in_backoff(now) && peer.reported_height > self.tip)
             .collect();
 
-        let is_next_block_pruned = self.time_since_tip_advanced(now) >= GONE_TIMEOUT
+        let is_next_block_pruned = self.time_since_tip_advanced(now) >= PRUNED_BLOCK_TIMEOUT
             && !peers_ahead.is_empty()
             && peers_ahead
                 .iter()
-                .all(|(_, peer)| peer.oldest > self.tip + 1);
-        let has_heavy_backlog = self.is_fresh && self.buffered_gas() >= FRESH_GAS;
+                .all(|(_, peer)| peer.oldest_height > self.tip + 1);
+        let has_heavy_backlog = self.is_new_node && self.buffered_gas() >= NEW_NODE_STATE_SYNC_GAS;
 
         let is_preferred = has_heavy_backlog || self.prefers_state_sync_to(self.target(now));
         let is_only_way = is_next_block_pruned && self.mode != SyncMode::Full;
@@ -647,73 +660,84 @@ impl SyncState {
         // Choose the untried peers whose state would help: those with the fewest strikes first, and
         // among equals the highest.
         peers_ahead.retain(|(key, peer)| {
-            let would_help =
-                is_next_block_pruned || has_heavy_backlog || self.prefers_state_sync_to(peer.claim);
-            would_help && !self.without_state.contains(*key)
+            let would_help = is_next_block_pruned
+                || has_heavy_backlog
+                || self.prefers_state_sync_to(peer.reported_height);
+            would_help && !self.peers_tried_for_state.contains(*key)
         });
-        peers_ahead.sort_unstable_by_key(|(key, peer)| (peer.strikes, Reverse(peer.claim), **key));
+        peers_ahead.sort_unstable_by_key(|(key, peer)| {
+            (peer.strikes, Reverse(peer.reported_height), **key)
+        });
         let candidates: Vec<PublicKey> = peers_ahead.into_iter().map(|(key, _)| *key).collect();
 
         // If all peers were tried, or too many to remember, pause and then start over with all.
-        if candidates.is_empty() || self.without_state.len() + candidates.len() > MAX_PEERS {
-            self.without_state.clear();
+        if candidates.is_empty() || self.peers_tried_for_state.len() + candidates.len() > MAX_PEERS
+        {
+            self.peers_tried_for_state.clear();
             let pause = if self.lacks_state {
-                STATE_PAUSE
+                FIRST_STATE_RETRY_INTERVAL
             } else {
-                COPY_PAUSE
+                STATE_SYNC_RETRY_INTERVAL
             };
-            self.copies_from = now + pause;
+            self.state_sync_not_before = now + pause;
             return;
         }
 
         // State sync skips the blocks of the ranges, so forget the ranges and their open requests.
         self.ranges.clear();
         for peer in self.peers.values_mut() {
-            peer.open = 0;
+            peer.open_requests = 0;
         }
 
-        self.copying = true;
-        self.without_state.extend(&candidates);
-        actions.push(Action::Copy(candidates));
+        self.is_state_sync_running = true;
+        self.peers_tried_for_state.extend(&candidates);
+        actions.push(SyncAction::StartStateSync(candidates));
     }
 
     /// Adds ranges above the existing ones, until they reach the target or [`MAX_RANGES`].
     fn plan_ranges(&mut self, now: Duration) {
-        let should_fetch_blocks = self.active && !self.copying && !self.lacks_state;
+        let should_fetch_blocks =
+            self.is_catching_up && !self.is_state_sync_running && !self.lacks_state;
         if !should_fetch_blocks {
             return;
         }
 
         let target = self.target(now);
         while self.ranges.len() < MAX_RANGES {
-            let batch_end = self.applying.map_or(0, |(_, last_height)| last_height);
-            let ranges_end = self.ranges.values().next_back().map_or(0, |last| last.end);
+            let batch_end = self
+                .batch_being_applied
+                .map_or(0, |(_, last_height)| last_height);
+            let ranges_end = self
+                .ranges
+                .values()
+                .next_back()
+                .map_or(0, |last| last.last_height);
             let first_height = ranges_end.max(batch_end).max(self.tip) + 1;
             if first_height > target {
                 break;
             }
 
-            let range = Range {
-                end: target.min(first_height + RANGE_BLOCKS - 1),
-                stage: Stage::Wanted(BTreeSet::new()),
+            let range = SyncRange {
+                last_height: target.min(first_height + MAX_RANGE_BLOCKS - 1),
+                stage: RangeStage::Unrequested(BTreeSet::new()),
             };
             self.ranges.insert(first_height, range);
         }
     }
 
     /// Requests the unrequested ranges, lowest first, as long as the buffer has room for answers.
-    fn request_ranges(&mut self, now: Duration, actions: &mut Vec<Action>) {
+    fn request_ranges(&mut self, now: Duration, actions: &mut Vec<SyncAction>) {
         let mut buffered_bytes = self.buffered_bytes();
 
         for (index, (&first_height, range)) in self.ranges.iter_mut().enumerate() {
-            let Stage::Wanted(peers_to_avoid) = &range.stage else {
+            let RangeStage::Unrequested(peers_to_avoid) = &range.stage else {
                 continue;
             };
 
             // The lowest range may exceed the limit, because the buffer cannot drain without it.
             // That does not hold while a batch is being applied: if the batch is rejected, it
             // becomes the lowest range again, and two ranges would exceed the limit.
-            let is_next_to_apply = index == 0 && self.applying.is_none();
+            let is_next_to_apply = index == 0 && self.batch_being_applied.is_none();
             let is_buffer_full = buffered_bytes + MAX_SYNC_RESPONSE_BYTES > MAX_BUFFERED_BYTES;
             if is_buffer_full && !is_next_to_apply {
                 break;
@@ -721,7 +745,7 @@ impl SyncState {
 
             // Ask a peer that has already failed with this range only if no other can serve it.
             let best_peer_except = |excluded: &BTreeSet<PublicKey>| {
-                best_peer(&self.peers, excluded, now, first_height, range.end)
+                best_peer(&self.peers, excluded, now, first_height, range.last_height)
             };
             let Some(key) =
                 best_peer_except(peers_to_avoid).or_else(|| best_peer_except(&BTreeSet::new()))
@@ -731,18 +755,18 @@ impl SyncState {
             let Some(peer) = self.peers.get_mut(&key) else {
                 continue;
             };
-            peer.open += 1;
+            peer.open_requests += 1;
             buffered_bytes += MAX_SYNC_RESPONSE_BYTES;
 
-            let id = self.next_id;
-            self.next_id += 1;
-            actions.push(Action::Request {
+            let id = self.next_request_id;
+            self.next_request_id += 1;
+            actions.push(SyncAction::Request {
                 id,
                 peer: key,
                 from: Height(first_height),
-                count: (range.end - first_height + 1) as u32,
+                count: (range.last_height - first_height + 1) as u32,
             });
-            range.stage = Stage::Asked {
+            range.stage = RangeStage::Requested {
                 id,
                 peer: key,
                 deadline: now + ANSWER_TIMEOUT,
@@ -751,8 +775,8 @@ impl SyncState {
     }
 
     /// Starts to apply the lowest range, if it has arrived and no other batch is being applied.
-    fn apply_next_batch(&mut self, actions: &mut Vec<Action>) {
-        if self.applying.is_some() {
+    fn apply_next_batch(&mut self, actions: &mut Vec<SyncAction>) {
+        if self.batch_being_applied.is_some() {
             return;
         }
         let Some(entry) = self.ranges.first_entry() else {
@@ -760,15 +784,15 @@ impl SyncState {
         };
 
         let follows_tip = *entry.key() == self.tip + 1;
-        let has_arrived = matches!(entry.get().stage, Stage::Ready { .. });
+        let has_arrived = matches!(entry.get().stage, RangeStage::Received { .. });
         if !follows_tip || !has_arrived {
             return;
         }
 
         let range = entry.remove();
-        if let Stage::Ready { peer, blocks, .. } = range.stage {
-            self.applying = Some((peer, range.end));
-            actions.push(Action::Apply(blocks));
+        if let RangeStage::Received { peer, blocks, .. } = range.stage {
+            self.batch_being_applied = Some((peer, range.last_height));
+            actions.push(SyncAction::Apply(blocks));
         }
     }
 
@@ -778,9 +802,9 @@ impl SyncState {
         self.ranges
             .values()
             .map(|range| match range.stage {
-                Stage::Wanted(_) => 0,
-                Stage::Asked { .. } => MAX_SYNC_RESPONSE_BYTES,
-                Stage::Ready { bytes, .. } => bytes,
+                RangeStage::Unrequested(_) => 0,
+                RangeStage::Requested { .. } => MAX_SYNC_RESPONSE_BYTES,
+                RangeStage::Received { bytes, .. } => bytes,
             })
             .sum()
     }
@@ -790,7 +814,7 @@ impl SyncState {
         self.ranges
             .values()
             .map(|range| match range.stage {
-                Stage::Ready { gas, .. } => gas,
+                RangeStage::Received { gas, .. } => gas,
                 _ => 0,
             })
             .fold(0, u64::saturating_add)
@@ -800,7 +824,7 @@ impl SyncState {
 /// Returns the best peer to ask for a range. Peers that have the whole range are preferred, then
 /// those with fewer open requests, and then those with fewer strikes.
 fn best_peer(
-    peers: &BTreeMap<PublicKey, Peer>,
+    peers: &BTreeMap<PublicKey, SyncPeer>,
     excluded: &BTreeSet<PublicKey>,
     now: Duration,
     first_height: u64,
@@ -810,8 +834,8 @@ fn best_peer(
         .iter()
         .filter(|(key, peer)| peer.can_serve(now, first_height) && !excluded.contains(*key))
         .min_by_key(|(key, peer)| {
-            let lacks_end_of_range = peer.claim < last_height;
-            (lacks_end_of_range, peer.open, peer.strikes, **key)
+            let lacks_end_of_range = peer.reported_height < last_height;
+            (lacks_end_of_range, peer.open_requests, peer.strikes, **key)
         })
         .map(|(key, _)| *key)
 }

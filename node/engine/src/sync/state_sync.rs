@@ -24,8 +24,8 @@ use std::{
 
 use alloy_primitives::Bytes;
 use axolotl_chain::{
-    Chain, CopyFault, EpochSurvey, EpochWalk, Lineage, RawBlock, Requester, SnapshotAnswer,
-    SnapshotRequest, StateCopy, UnfinishedCopy, serve_snapshot,
+    Chain, EpochPrecheck, EpochWalk, Lineage, RawBlock, SnapshotAnswer, SnapshotRequest,
+    StateSyncDownload, StateSyncFault, StateSyncRequester, UnfinishedStateSync, serve_snapshot,
 };
 use axolotl_common::{Epoch, Height, Origin, PublicKey};
 use axolotl_ledger::snapshot::{PartCheck, Progress, VerifiedPart};
@@ -38,8 +38,8 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::session::Session;
-use super::{SourceError, Sources, trust::Trust};
+use self::session::StateSyncSession;
+use super::{SourceError, Sources, trust::StateSyncTrust};
 use crate::engine::Engine;
 
 /// Limit on the parts that are being requested or verified, each on its own thread. A peer serves
@@ -51,7 +51,7 @@ const RECONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Lowest acceptable speed of a peer, in bytes per second: a tenth of the upload speed of a slow
 /// home connection. At this speed a gigabyte takes hours, while other peers could send it in
 /// minutes.
-const MIN_SPEED: u64 = 64 << 10;
+const MIN_BYTES_PER_SECOND: u64 = 64 << 10;
 /// Period over which a peer's speed is measured. It is longer than any single answer takes, and
 /// longer than a busy peer declines requests.
 const SPEED_PERIOD: Duration = Duration::from_secs(30);
@@ -76,13 +76,13 @@ const NEW_NODE_LAG_BLOCKS: u64 = 1_000;
 const EXISTING_NODE_LAG_BLOCKS: u64 = 20_000;
 
 impl SyncMode {
-    /// Returns whether a node at height `tip` is far enough behind `target` to use state sync.
-    pub(super) fn copies(self, origin: Origin, tip: u64, target: u64) -> bool {
+    /// Returns whether a node at height `new_tip` is far enough behind `target` to use state sync.
+    pub(super) fn prefers_state_sync(self, origin: Origin, tip: u64, target: u64) -> bool {
         let min_lag = match self {
             Self::Full => return false,
             Self::Auto if tip == origin.height().0 => NEW_NODE_LAG_BLOCKS,
             Self::Auto => EXISTING_NODE_LAG_BLOCKS,
-            Self::Snapshot => super::state::LAG_AT_ONCE,
+            Self::Snapshot => super::machine::IMMEDIATE_FETCH_LAG_BLOCKS,
         };
         target.saturating_sub(tip) >= min_lag
     }
@@ -90,7 +90,7 @@ impl SyncMode {
 
 /// Runs state sync for one chain.
 #[derive(Clone)]
-pub struct Copier {
+pub struct StateSyncer {
     /// The chain that receives the state.
     pub chain: Chain,
     /// The chain's writer, which adopts the downloaded state.
@@ -98,12 +98,12 @@ pub struct Copier {
     /// Decides when state sync is used.
     pub mode: SyncMode,
     /// The newest known epoch and the operator's trusted block, which a peer's state must match.
-    pub trust: Trust,
+    pub trust: StateSyncTrust,
 }
 
 /// The reason why an attempt at state sync with one peer has failed.
 #[derive(Debug)]
-enum Failure {
+enum StateSyncAttemptError {
     /// A request failed. If the peer was at fault, the network has already charged it.
     Request(SourceError),
     /// The peer does not serve this state, or no longer does.
@@ -111,88 +111,90 @@ enum Failure {
     /// The peer serves no state above this node's head.
     NotAhead,
     /// The served block does not descend from the operator's trusted block, which has this height.
-    Untrusted(Height),
+    NotDescendedFromTrustedBlock(Height),
     /// The served block is below the operator's trusted block, which has this height.
-    BelowTrusted(Height),
+    BelowTrustedBlock(Height),
     /// The peer's chain has another genesis block, or the registry gave this node a wrong one.
     OtherGenesis,
     /// This node is shutting down.
-    Stopped,
+    ShuttingDown,
     /// The peer sends the state too slowly.
-    Slow,
+    PeerTooSlow,
     /// An answer does not decode, or is of the wrong kind.
-    Unreadable,
+    MalformedAnswer,
     /// An answer failed verification, or this node's disk failed.
-    Copy(CopyFault),
+    VerificationOrStorage(StateSyncFault),
     /// A task of the attempt has panicked.
     Panic(JoinError),
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for StateSyncAttemptError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Request(error) => error.fmt(f),
             Self::NotServed => f.write_str("it does not serve this state"),
             Self::NotAhead => f.write_str("it serves no newer state than this node has"),
-            Self::Untrusted(height) => write!(
+            Self::NotDescendedFromTrustedBlock(height) => write!(
                 f,
                 "its chain does not include block {height} as specified by TRUSTED_BLOCK"
             ),
-            Self::BelowTrusted(height) => write!(
+            Self::BelowTrustedBlock(height) => write!(
                 f,
                 "its state is older than block {height}, which TRUSTED_BLOCK specifies"
             ),
             Self::OtherGenesis => {
                 f.write_str("its first block does not follow the genesis that this node knows")
             }
-            Self::Stopped => f.write_str("this node is shutting down"),
-            Self::Slow => write!(f, "it sends less than {} KiB/s", MIN_SPEED >> 10),
-            Self::Unreadable => f.write_str("its response is malformed"),
-            Self::Copy(error) => error.fmt(f),
+            Self::ShuttingDown => f.write_str("this node is shutting down"),
+            Self::PeerTooSlow => {
+                write!(f, "it sends less than {} KiB/s", MIN_BYTES_PER_SECOND >> 10)
+            }
+            Self::MalformedAnswer => f.write_str("its response is malformed"),
+            Self::VerificationOrStorage(error) => error.fmt(f),
             Self::Panic(error) => error.fmt(f),
         }
     }
 }
 
-impl From<CopyFault> for Failure {
-    fn from(fault: CopyFault) -> Self {
-        Self::Copy(fault)
+impl From<StateSyncFault> for StateSyncAttemptError {
+    fn from(fault: StateSyncFault) -> Self {
+        Self::VerificationOrStorage(fault)
     }
 }
 
-impl From<JoinError> for Failure {
+impl From<JoinError> for StateSyncAttemptError {
     fn from(error: JoinError) -> Self {
         Self::Panic(error)
     }
 }
 
-impl Failure {
+impl StateSyncAttemptError {
     /// Returns whether the peer gave a wrong answer, for which it is charged.
-    fn is_wrong(&self) -> bool {
+    fn is_wrong_answer(&self) -> bool {
         match self {
-            Self::Copy(fault) => fault.is_peer_fault(),
-            Self::Unreadable | Self::Untrusted(_) => true,
+            Self::VerificationOrStorage(fault) => fault.is_peer_fault(),
+            Self::MalformedAnswer | Self::NotDescendedFromTrustedBlock(_) => true,
             _ => false,
         }
     }
 
     /// Returns whether sync should avoid the peer for a while. A peer that merely serves no state
     /// is not avoided, because it may still serve blocks.
-    fn is_strike(&self) -> bool {
-        self.is_wrong() || matches!(self, Self::Request(_) | Self::Slow)
+    fn deserves_backoff(&self) -> bool {
+        self.is_wrong_answer() || matches!(self, Self::Request(_) | Self::PeerTooSlow)
     }
 }
 
 /// The result of trying state sync with a list of peers.
 #[derive(Debug, Default)]
-pub(crate) struct Copied {
+pub(crate) struct StateSyncOutcome {
     /// The new height of the chain. `None` if no peer delivered a state.
-    pub(crate) tip: Option<Height>,
+    pub(crate) new_tip: Option<Height>,
     /// Peers that gave a wrong answer, did not answer, or were too slow.
-    pub(crate) failed: Vec<PublicKey>,
+    pub(crate) failed_peers: Vec<PublicKey>,
 }
 
-impl Copier {
+impl StateSyncer {
     /// Tries the peers in turn until one delivers its state, and makes the served block the head.
     /// If `shutdown` is cancelled, saves what has been downloaded and returns.
     pub(super) async fn run(
@@ -201,10 +203,10 @@ impl Copier {
         peers: Vec<PublicKey>,
         progress: watch::Sender<Option<Progress>>,
         shutdown: CancellationToken,
-    ) -> Copied {
+    ) -> StateSyncOutcome {
         // Look for a download that a restart has interrupted, so that its peer is preferred.
         let chain = self.chain.clone();
-        let lookup = tokio::task::spawn_blocking(move || chain.state_sync().unfinished_copy());
+        let lookup = tokio::task::spawn_blocking(move || chain.state_sync().unfinished());
         let unfinished = lookup.await.ok().flatten();
 
         let ordered_peers = shutdown
@@ -212,9 +214,9 @@ impl Copier {
             .await
             .unwrap_or_default();
 
-        let mut outcome = Copied::default();
+        let mut outcome = StateSyncOutcome::default();
         for peer in ordered_peers {
-            let session = Session::new(sources.clone(), peer);
+            let session = StateSyncSession::new(sources.clone(), peer);
             tracing::info!(peer = %session.source, "this node is far behind: starting state sync");
 
             let started_at = Instant::now();
@@ -234,20 +236,20 @@ impl Copier {
                         seconds,
                         "state sync from the peer finished"
                     );
-                    outcome.tip = Some(height);
+                    outcome.new_tip = Some(height);
                     return outcome;
                 }
-                Err(Failure::Stopped) => return outcome,
+                Err(StateSyncAttemptError::ShuttingDown) => return outcome,
                 Err(failure) => {
                     tracing::warn!(
                         peer = %session.source,
                         "state sync from a peer failed: {failure}"
                     );
-                    if failure.is_wrong() {
+                    if failure.is_wrong_answer() {
                         session.source.charge(Fault::InvalidBlock);
                     }
-                    if failure.is_strike() {
-                        outcome.failed.push(peer);
+                    if failure.deserves_backoff() {
+                        outcome.failed_peers.push(peer);
                     }
                 }
             }
@@ -258,11 +260,11 @@ impl Copier {
     /// Downloads and adopts the state of one peer. Returns the new height of the chain.
     async fn attempt(
         &self,
-        session: &Session,
-        unfinished: Option<UnfinishedCopy>,
+        session: &StateSyncSession,
+        unfinished: Option<UnfinishedStateSync>,
         progress: &watch::Sender<Option<Progress>>,
         shutdown: &CancellationToken,
-    ) -> Result<Height, Failure> {
+    ) -> Result<Height, StateSyncAttemptError> {
         // Try to resume an interrupted download, unless it came from another peer.
         let resume_height = unfinished
             .filter(|download| download.peer.is_none_or(|peer| peer == session.peer))
@@ -270,25 +272,26 @@ impl Copier {
         let download = shutdown
             .run_until_cancelled(self.prepare_download(session, resume_height))
             .await
-            .ok_or(Failure::Stopped)??;
+            .ok_or(StateSyncAttemptError::ShuttingDown)??;
 
         let complete_state = download_parts(download, session, progress, shutdown).await?;
 
         let engine = self.engine.clone();
-        let new_tip = tokio::task::spawn_blocking(move || engine.adopt(complete_state)).await?;
-        new_tip.ok_or(Failure::NotServed)
+        let new_tip =
+            tokio::task::spawn_blocking(move || engine.adopt_state(complete_state)).await?;
+        new_tip.ok_or(StateSyncAttemptError::NotServed)
     }
 
     /// Asks the peer which state it serves, verifies the served block, and opens the store into
     /// which the state is downloaded.
     async fn prepare_download(
         &self,
-        session: &Session,
+        session: &StateSyncSession,
         resume_height: Option<Height>,
-    ) -> Result<StateCopy, Failure> {
-        let trusted_epoch = self.trust.epoch().await;
+    ) -> Result<StateSyncDownload, StateSyncAttemptError> {
+        let trusted_epoch = self.trust.newest_epoch().await;
         let served_block = session
-            .head(self.chain.spec(), resume_height, trusted_epoch)
+            .served_block(self.chain.spec(), resume_height, trusted_epoch)
             .await?;
         let served_height = served_block.proof.height();
 
@@ -315,17 +318,18 @@ impl Copier {
             receipts_by_height,
         )
         .await
-        .map_err(Failure::Request)?;
+        .map_err(StateSyncAttemptError::Request)?;
 
-        let open_task =
-            tokio::task::spawn_blocking(move || walk.copy(&served_block, receipts.as_ref()));
+        let open_task = tokio::task::spawn_blocking(move || {
+            walk.start_download(&served_block, receipts.as_ref())
+        });
         let mut download = open_task.await??;
         if let Some(encoded) = failures.get(&served_height) {
             download.add_failures(encoded);
         }
 
         // The epoch is now proven. Even if this attempt fails, no older epoch is accepted later.
-        self.trust.shown(download.epoch());
+        self.trust.note_proven_epoch(download.epoch());
         Ok(download)
     }
 
@@ -333,13 +337,13 @@ impl Copier {
     /// at the height of that head. Following the epoch blocks would miss a fork after the last one.
     async fn check_against_own_head(
         &self,
-        session: &Session,
+        session: &StateSyncSession,
         served_height: Height,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StateSyncAttemptError> {
         let own_head = self.chain.head();
         let own_height = own_head.height();
         if own_height >= served_height {
-            return Err(Failure::NotAhead);
+            return Err(StateSyncAttemptError::NotAhead);
         }
 
         let has_no_blocks = own_height == self.chain.origin().height();
@@ -353,7 +357,7 @@ impl Copier {
             return Ok(());
         };
         if !Lineage::new(own_height, own_head.hash).ends_with(&peer_block.block) {
-            return Err(CopyFault::OtherChain(own_height).into());
+            return Err(StateSyncFault::ConflictingBlock(own_height).into());
         }
         Ok(())
     }
@@ -362,11 +366,11 @@ impl Copier {
     /// blocks between the two and following their parent hashes.
     async fn check_against_trusted_block(
         &self,
-        session: &Session,
+        session: &StateSyncSession,
         served_block: &RawBlock,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), StateSyncAttemptError> {
         let own_height = self.chain.head().height();
-        let Some(trusted) = self.trust.block() else {
+        let Some(trusted) = self.trust.trusted_block() else {
             return Ok(());
         };
 
@@ -378,11 +382,11 @@ impl Copier {
 
         let served_height = served_block.proof.height();
         if served_height < trusted.height {
-            return Err(Failure::BelowTrusted(trusted.height));
+            return Err(StateSyncAttemptError::BelowTrustedBlock(trusted.height));
         }
 
         let mut lineage = Lineage::new(trusted.height, trusted.hash);
-        let mut speed = Speed::of(session);
+        let mut speed = PeerSpeedMonitor::start(session);
         while lineage.height() < served_height {
             speed.check(session)?;
 
@@ -391,22 +395,29 @@ impl Copier {
             let count = remaining_blocks.min(MAX_SYNC_BLOCKS as u64);
             let blocks = session.blocks(next_height, count as u32).await?;
             if blocks.is_empty() {
-                return Err(Failure::NotServed);
+                return Err(StateSyncAttemptError::NotServed);
             }
 
             let extended = tokio::task::spawn_blocking(move || {
                 let is_unbroken = blocks.iter().all(|block| lineage.follow(&block.block));
                 is_unbroken.then_some(lineage)
             });
-            lineage = extended.await?.ok_or(Failure::Untrusted(trusted.height))?;
+            lineage =
+                extended
+                    .await?
+                    .ok_or(StateSyncAttemptError::NotDescendedFromTrustedBlock(
+                        trusted.height,
+                    ))?;
 
             // Keep the state available: a peer stops serving a state that is no longer requested.
             let keep_alive = SnapshotRequest::Head(Some(served_height));
-            session.ask(&keep_alive).await?;
+            session.request(&keep_alive).await?;
         }
 
         if !lineage.ends_with(&served_block.block) {
-            return Err(Failure::Untrusted(trusted.height));
+            return Err(StateSyncAttemptError::NotDescendedFromTrustedBlock(
+                trusted.height,
+            ));
         }
         Ok(())
     }
@@ -418,38 +429,41 @@ impl Copier {
     /// vote until its chain had passed them.
     async fn follow_epochs(
         &self,
-        session: &Session,
+        session: &StateSyncSession,
         served_block: &RawBlock,
         trusted_epoch: Epoch,
-    ) -> Result<EpochWalk, Failure> {
+    ) -> Result<EpochWalk, StateSyncAttemptError> {
         let served_height = served_block.proof.height();
         let last_block = served_block.clone();
 
         // Watch the speed here too: a peer could stall by sending every block of the chain, one at
         // a time.
-        let mut speed = Speed::of(session);
+        let mut speed = PeerSpeedMonitor::start(session);
 
         // First pass: verify the epoch blocks, and then the served block.
-        let mut survey = EpochSurvey::new(self.chain.spec().clone());
-        while let Some(blocks) = session.epochs(served_height, survey.height()).await? {
+        let mut survey = EpochPrecheck::new(self.chain.spec().clone());
+        while let Some(blocks) = session.epoch_blocks(served_height, survey.height()).await? {
             speed.check(session)?;
             let verify_task = tokio::task::spawn_blocking(move || {
                 for block in &blocks {
                     survey.follow(block)?;
                 }
-                Ok::<_, CopyFault>(survey)
+                Ok::<_, StateSyncFault>(survey)
             });
             survey = verify_task.await??;
         }
         let verify_task = tokio::task::spawn_blocking(move || survey.end_at(&last_block));
-        let (proven_epoch, epoch_block_hashes) = verify_task.await?.map_err(CopyFault::from)?;
+        let (proven_epoch, epoch_block_hashes) =
+            verify_task.await?.map_err(StateSyncFault::from)?;
 
         if proven_epoch < trusted_epoch {
-            return Err(Failure::Copy(CopyFault::OldEpoch {
-                height: served_height,
-                found: proven_epoch,
-                trusted: trusted_epoch,
-            }));
+            return Err(StateSyncAttemptError::VerificationOrStorage(
+                StateSyncFault::OldEpoch {
+                    height: served_height,
+                    found: proven_epoch,
+                    trusted: trusted_epoch,
+                },
+            ));
         }
 
         // This check fetches blocks up to the served height, so that height must be proven first.
@@ -458,18 +472,18 @@ impl Copier {
             .await?;
 
         // Second pass: store the epoch blocks, accepting only those that the first pass has seen.
-        let mut walk = EpochWalk::new(self.chain.clone()).through(epoch_block_hashes);
-        while let Some(blocks) = session.epochs(served_height, walk.height()).await? {
+        let mut walk = EpochWalk::new(self.chain.clone()).with_expected_blocks(epoch_block_hashes);
+        while let Some(blocks) = session.epoch_blocks(served_height, walk.height()).await? {
             speed.check(session)?;
             let store_task = tokio::task::spawn_blocking(move || {
                 for block in &blocks {
                     walk.follow(block)?;
                 }
-                Ok::<_, CopyFault>(walk)
+                Ok::<_, StateSyncFault>(walk)
             });
             walk = store_task.await??;
         }
-        Ok(walk.of_peer(session.peer, trusted_epoch))
+        Ok(walk.with_peer(session.peer, trusted_epoch))
     }
 }
 
@@ -478,23 +492,28 @@ impl Copier {
 async fn peers_to_try(
     sources: &Sources,
     mut peers: Vec<PublicKey>,
-    unfinished: Option<&UnfinishedCopy>,
+    unfinished: Option<&UnfinishedStateSync>,
 ) -> Vec<PublicKey> {
     let previous_peer = unfinished.and_then(|download| download.peer);
     if let Some(previous_peer) = previous_peer
         && !peers.contains(&previous_peer)
-        && timeout(RECONNECT_TIMEOUT, sources.wait_for(previous_peer)).await == Ok(true)
+        && timeout(
+            RECONNECT_TIMEOUT,
+            sources.wait_until_connected(previous_peer),
+        )
+        .await
+            == Ok(true)
     {
         peers.push(previous_peer);
     }
 
-    in_order(peers, &|key| sources.epoch_of(key), previous_peer)
+    sort_by_preference(peers, &|key| sources.reported_epoch(key), previous_peer)
 }
 
 /// Sorts peers by the epoch that they report, newest first. Within an epoch, the peer of an
 /// interrupted download comes first. A peer that lies about its epoch is exposed by its first
 /// blocks.
-fn in_order(
+fn sort_by_preference(
     mut peers: Vec<PublicKey>,
     reported_epoch: &dyn Fn(&PublicKey) -> Epoch,
     previous_peer: Option<PublicKey>,
@@ -505,41 +524,41 @@ fn in_order(
 
 /// Detects a peer that sends too little within a [`SPEED_PERIOD`].
 #[derive(Debug)]
-struct Speed {
+struct PeerSpeedMonitor {
     /// When the current period started.
-    since: Instant,
+    period_started_at: Instant,
     /// Bytes that the session had received when the current period started.
-    before: u64,
+    bytes_before_period: u64,
 }
 
-impl Speed {
+impl PeerSpeedMonitor {
     /// Starts the first period.
-    fn of(session: &Session) -> Self {
+    fn start(session: &StateSyncSession) -> Self {
         Self {
-            since: Instant::now(),
-            before: session.received(),
+            period_started_at: Instant::now(),
+            bytes_before_period: session.received_bytes(),
         }
     }
 
     /// Fails if the peer is too slow.
-    fn check(&mut self, session: &Session) -> Result<(), Failure> {
-        if self.is_too_low(Instant::now(), session.received()) {
-            return Err(Failure::Slow);
+    fn check(&mut self, session: &StateSyncSession) -> Result<(), StateSyncAttemptError> {
+        if self.is_too_slow(Instant::now(), session.received_bytes()) {
+            return Err(StateSyncAttemptError::PeerTooSlow);
         }
         Ok(())
     }
 
     /// Returns whether a period has ended in which the peer sent too little. If a period has ended,
     /// starts the next one. `total_bytes` is all that the session has received.
-    fn is_too_low(&mut self, now: Instant, total_bytes: u64) -> bool {
-        if now.saturating_duration_since(self.since) < SPEED_PERIOD {
+    fn is_too_slow(&mut self, now: Instant, total_bytes: u64) -> bool {
+        if now.saturating_duration_since(self.period_started_at) < SPEED_PERIOD {
             return false;
         }
 
-        let bytes_in_period = total_bytes - self.before;
-        self.since = now;
-        self.before = total_bytes;
-        bytes_in_period < MIN_SPEED * SPEED_PERIOD.as_secs()
+        let bytes_in_period = total_bytes - self.bytes_before_period;
+        self.period_started_at = now;
+        self.bytes_before_period = total_bytes;
+        bytes_in_period < MIN_BYTES_PER_SECOND * SPEED_PERIOD.as_secs()
     }
 }
 
@@ -548,13 +567,13 @@ impl Speed {
 /// If the peer fails or `shutdown` is cancelled, the parts that have arrived are saved, so that a
 /// later attempt can resume the download.
 async fn download_parts(
-    mut download: StateCopy,
-    session: &Session,
+    mut download: StateSyncDownload,
+    session: &StateSyncSession,
     progress: &watch::Sender<Option<Progress>>,
     shutdown: &CancellationToken,
-) -> Result<StateCopy, Failure> {
+) -> Result<StateSyncDownload, StateSyncAttemptError> {
     let served_height = download.height();
-    let mut speed = Speed::of(session);
+    let mut speed = PeerSpeedMonitor::start(session);
     let mut parts_in_flight = JoinSet::new();
 
     loop {
@@ -569,7 +588,7 @@ async fn download_parts(
             .await
         else {
             save_download(download).await?;
-            return Err(Failure::Stopped);
+            return Err(StateSyncAttemptError::ShuttingDown);
         };
         let Some(joined) = next_joined else {
             // No part is in flight and none is left to request, so the state is complete.
@@ -585,7 +604,7 @@ async fn download_parts(
 
         let store_task = tokio::task::spawn_blocking(move || {
             download.accept(part)?;
-            Ok::<_, CopyFault>(download)
+            Ok::<_, StateSyncFault>(download)
         });
         download = store_task.await??;
         progress.send_replace(Some(download.progress()));
@@ -594,7 +613,7 @@ async fn download_parts(
         // serves a state.
         if speed.check(session).is_err() && !download.is_complete() {
             save_download(download).await?;
-            return Err(Failure::Slow);
+            return Err(StateSyncAttemptError::PeerTooSlow);
         }
     }
     Ok(download)
@@ -602,31 +621,31 @@ async fn download_parts(
 
 /// Requests one part of the state at `served_height`, and verifies it on a blocking thread.
 async fn fetch_part(
-    session: Session,
+    session: StateSyncSession,
     served_height: Height,
     check: PartCheck,
-) -> Result<VerifiedPart, Failure> {
+) -> Result<VerifiedPart, StateSyncAttemptError> {
     let request = SnapshotRequest::Part {
         head: served_height,
         part: check.request().clone(),
     };
-    let SnapshotAnswer::Part(part) = session.ask(&request).await? else {
-        return Err(Failure::Unreadable);
+    let SnapshotAnswer::Part(part) = session.request(&request).await? else {
+        return Err(StateSyncAttemptError::MalformedAnswer);
     };
 
     let verify_task = tokio::task::spawn_blocking(move || check.verify(part));
-    Ok(verify_task.await?.map_err(CopyFault::from)?)
+    Ok(verify_task.await?.map_err(StateSyncFault::from)?)
 }
 
 /// Makes the parts that have arrived durable, and closes the download.
-async fn save_download(mut download: StateCopy) -> Result<(), Failure> {
+async fn save_download(mut download: StateSyncDownload) -> Result<(), StateSyncAttemptError> {
     let save_task = tokio::task::spawn_blocking(move || download.save());
-    Ok(save_task.await?.map_err(CopyFault::from)?)
+    Ok(save_task.await?.map_err(StateSyncFault::from)?)
 }
 
 /// Returns the encoded answer to a peer's encoded state sync request, or `None` if the peer has to
 /// ask elsewhere.
-pub fn serve(chain: &Chain, request: &[u8], requester: Requester) -> Option<Bytes> {
+pub fn serve(chain: &Chain, request: &[u8], requester: StateSyncRequester) -> Option<Bytes> {
     let request = SnapshotRequest::try_from_slice(request).ok()?;
     match serve_snapshot(chain, &request, requester) {
         Ok(Some(answer)) => {

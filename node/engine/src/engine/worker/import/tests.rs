@@ -10,7 +10,7 @@ use axolotl_common::{BlockProof, Epoch, Hash, Height, KeyPair, recovery::StatedL
 use axolotl_txpool::{TxOrigin, TxPool, TxPoolLimits};
 use tokio::sync::{mpsc, oneshot};
 
-use super::super::{Done, Worker};
+use super::super::{Worker, WorkerOutput};
 use super::*;
 use crate::test_chain::{recovery::*, *};
 
@@ -80,7 +80,7 @@ fn sync_blocks(chain: &Chain, from: u64) -> Vec<SyncBlock> {
         .collect()
 }
 
-fn joiner(dir: &Path) -> (Worker, mpsc::Receiver<Done>) {
+fn joiner(dir: &Path) -> (Worker, mpsc::Receiver<WorkerOutput>) {
     let chain = open_four(dir, StorageOptions::default());
     let txpool = TxPool::new(chain.spec().clone(), TxPoolLimits::default());
     let (done, answers) = mpsc::channel(64);
@@ -90,7 +90,7 @@ fn joiner(dir: &Path) -> (Worker, mpsc::Receiver<Done>) {
 fn apply(worker: &mut Worker, blocks: &[SyncBlock]) -> Result<Height, ApplyError> {
     let (reply, answer) = oneshot::channel();
     assert!(
-        worker.apply(blocks, reply).is_ok(),
+        worker.apply_blocks(blocks, reply).is_ok(),
         "nothing of this is fatal"
     );
     answer.blocking_recv().unwrap()
@@ -121,7 +121,7 @@ fn a_new_node_syncs_across_epochs_that_began_with_a_recovery() {
         assert_eq!(apply(&mut worker, &blocks[cut..]), Ok(Height(9)));
         let (own, other) = (worker.chain.head(), chain.head());
         assert_eq!((own.hash, own.validators.epoch()), (other.hash, Epoch(9)));
-        assert_eq!(worker.chain.sets(), chain.sets());
+        assert_eq!(worker.chain.validator_sets(), chain.validator_sets());
         assert_eq!(
             worker.chain.recovery().newest_record(),
             chain.recovery().newest_record()
@@ -129,7 +129,10 @@ fn a_new_node_syncs_across_epochs_that_began_with_a_recovery() {
         assert_eq!(sync_blocks(&worker.chain, 1), blocks, "and serves the same");
         let heads = std::iter::from_fn(|| answers.try_recv().ok());
         let last = heads.filter_map(|done| match done {
-            Done::Head { head, decided } => Some((head.height(), decided)),
+            WorkerOutput::HeadChanged {
+                head,
+                is_decided_by_votes: decided,
+            } => Some((head.height(), decided)),
             _ => None,
         });
         if cut < blocks.len() {
@@ -153,7 +156,7 @@ fn after_state_sync_the_txpool_drops_transactions_that_have_become_stale() {
     assert!(added.is_ok() && worker.txpool.len() == 1, "{added:?}");
 
     let ask = |request| {
-        serve_snapshot(&peer, &request, axolotl_chain::Requester::Other)
+        serve_snapshot(&peer, &request, axolotl_chain::StateSyncRequester::Other)
             .unwrap()
             .unwrap()
     };
@@ -162,7 +165,7 @@ fn after_state_sync_the_txpool_drops_transactions_that_have_become_stale() {
     };
     let (head, receipts) = (RawBlock::from(head), peer.raw_receipts(Height(20)).unwrap());
     let walk = EpochWalk::new(worker.chain.clone());
-    let mut copy = walk.copy(&head, receipts.as_ref()).unwrap();
+    let mut copy = walk.start_download(&head, receipts.as_ref()).unwrap();
     while let Some(part) = copy.next_request() {
         let asked = SnapshotRequest::Part {
             head: Height(20),
@@ -174,7 +177,7 @@ fn after_state_sync_the_txpool_drops_transactions_that_have_become_stale() {
         copy.take(&part, answer).unwrap();
     }
     let (reply, answer) = oneshot::channel();
-    assert!(worker.adopt(copy, reply).is_ok());
+    assert!(worker.adopt_state(copy, reply).is_ok());
     assert_eq!(answer.blocking_recv().unwrap(), Some(Height(20)));
     assert!(worker.txpool.is_empty());
 }
@@ -262,11 +265,14 @@ fn an_activated_record_is_reported_as_a_new_head_and_a_contradicting_block_is_fa
     );
     for known in [false, true] {
         let (reply, mut answer) = oneshot::channel();
-        assert!(worker.on_record(&record, None, reply).is_ok());
+        assert!(worker.activate_and_publish(&record, None, reply).is_ok());
         let outcome = answer.try_recv().unwrap().unwrap();
-        assert_eq!(matches!(outcome, Activated::Before), known);
+        assert_eq!(matches!(outcome, RecordActivation::AlreadyInForce), known);
         match answers.try_recv() {
-            Ok(Done::Head { head, decided }) => {
+            Ok(WorkerOutput::HeadChanged {
+                head,
+                is_decided_by_votes: decided,
+            }) => {
                 assert!(!known && !decided);
                 assert_eq!(
                     (head.height(), head.validators.epoch()),
@@ -284,14 +290,23 @@ fn an_activated_record_is_reported_as_a_new_head_and_a_contradicting_block_is_fa
     let block = built(&old, block_txs(4), Vec::new());
     let certificate = decided(&old, &block, &[1, 2, 3]);
     let fatal = worker.commit(certificate, &block.bytes).err().unwrap();
-    let is_fork = matches!(fatal, EngineError::Conflict(ChainConflict::Epochs { .. }));
+    let is_fork = matches!(
+        fatal,
+        EngineError::Conflict(ChainConflict::DecidedByEndedEpoch { .. })
+    );
     assert!(is_fork, "{fatal}");
     // So is a record whose base lies below what is final here.
     grow_by(&old, 4, &[1, 2, 3]);
     let mut against = worker_of(old);
     let (reply, _answer) = oneshot::channel();
-    let fatal = against.on_record(&record, None, reply).err().unwrap();
-    let is_conflict = matches!(fatal, EngineError::Conflict(ChainConflict::Blocks(_)));
+    let fatal = against
+        .activate_and_publish(&record, None, reply)
+        .err()
+        .unwrap();
+    let is_conflict = matches!(
+        fatal,
+        EngineError::Conflict(ChainConflict::BlocksContradictRecord(_))
+    );
     assert!(is_conflict, "{fatal}");
 }
 
@@ -308,7 +323,11 @@ fn a_staged_draft_is_not_replaced_under_a_lower_ballot() {
     let draft = two_survive(&worker.chain, 5, None);
     for (attempt, expected) in [(2, true), (1, false)] {
         let (reply, mut answer) = oneshot::channel();
-        assert!(worker.stage(ballot(attempt), &draft, None, reply).is_ok());
+        assert!(
+            worker
+                .stage_draft(ballot(attempt), &draft, None, reply)
+                .is_ok()
+        );
         assert_eq!(
             answer.try_recv().unwrap().is_ok(),
             expected,

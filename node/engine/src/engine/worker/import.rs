@@ -4,7 +4,9 @@
 use std::{path::PathBuf, sync::Arc, time::Instant};
 
 use alloy_primitives::B256;
-use axolotl_chain::{Activated, GenesisState, Head, RawBlock, RecordError, Rejection, StateCopy};
+use axolotl_chain::{
+    GenesisState, Head, ImportRejection, RawBlock, RecordActivation, RecordError, StateSyncDownload,
+};
 use axolotl_common::{
     EpochRecord, Height, SignedRecord,
     membership::RecordKind,
@@ -20,7 +22,7 @@ use crate::sync::{ApplyError, ApplyFault};
 impl Worker {
     /// Applies blocks from sync, up to the first one that is rejected. The blocks before that one
     /// are kept and published.
-    pub(super) fn apply(
+    pub(super) fn apply_blocks(
         &mut self,
         blocks: &[SyncBlock],
         reply: oneshot::Sender<Result<Height, ApplyError>>,
@@ -49,14 +51,14 @@ impl Worker {
     }
 
     /// Replaces the chain's state with one that state sync has copied, if the chain accepts it.
-    pub(super) fn adopt(
+    pub(super) fn adopt_state(
         &mut self,
-        copy: StateCopy,
+        copy: StateSyncDownload,
         reply: oneshot::Sender<Option<Height>>,
     ) -> Result<(), EngineError> {
         let is_adopted = self.chain.state_sync().adopt(copy)?;
         let new_height = if is_adopted {
-            self.jump()?;
+            self.publish_after_jump()?;
             Some(self.chain.head().height())
         } else {
             None
@@ -75,7 +77,7 @@ impl Worker {
         reply: oneshot::Sender<()>,
     ) -> Result<(), EngineError> {
         self.chain.build_state(GenesisState::File(genesis_path))?;
-        self.jump()?;
+        self.publish_after_jump()?;
 
         if reply.send(()).is_err() {
             tracing::debug!("nobody waits for the state any more");
@@ -85,8 +87,8 @@ impl Worker {
 
     /// Publishes a head that has jumped over blocks which the worker did not append. Any account
     /// may have changed in those blocks, so the txpool first checks all its senders again.
-    pub(super) fn jump(&mut self) -> Result<(), EngineError> {
-        self.executed.clear();
+    pub(super) fn publish_after_jump(&mut self) -> Result<(), EngineError> {
+        self.execution_cache.clear();
 
         let state = self
             .chain
@@ -113,7 +115,7 @@ impl Worker {
             return Ok(());
         }
 
-        self.executed.clear();
+        self.execution_cache.clear();
         let started_at = Instant::now();
         self.publish(mined, false)?;
 
@@ -137,10 +139,10 @@ impl Worker {
         // The authority's key may be stolen. So once this process has seen votes decide a block, it
         // does not abandon that live chain for a restart which only the authority vouches for.
         let abandons_live_chain =
-            |record| self.has_decided && self.is_restart_by_authority_alone(record);
+            |record| self.has_decided_by_votes && self.is_restart_by_authority_alone(record);
         if height == self.next_height() && sync_block.records.iter().any(abandons_live_chain) {
             let why = InvalidRecord::from(RestartFault::ChainHasContinued).into();
-            return Ok(Err(Rejection::Record { height, why }.into()));
+            return Ok(Err(ImportRejection::Record { height, why }.into()));
         }
 
         let raw = RawBlock {
@@ -149,9 +151,9 @@ impl Worker {
             proof: sync_block.proof.clone(),
         };
         // Consensus may have executed the same block already.
-        let execute = |hash: &B256| match self.kept(hash) {
+        let execute = |hash: &B256| match self.take_cached(hash) {
             Some(cached) => Ok(Ok(cached.executed)),
-            None => self.execution(&raw.block, &Unlimited),
+            None => self.decode_and_execute(&raw.block, &Unlimited),
         };
 
         match chain.importer().apply(&raw, execute)? {
@@ -159,10 +161,12 @@ impl Worker {
                 mined.extend(transactions);
                 Ok(Ok(()))
             }
-            Err(Rejection::Record {
+            Err(ImportRejection::Record {
                 why: RecordRejection::Conflict(conflict),
                 ..
-            }) => Err(EngineError::Conflict(ChainConflict::Blocks(conflict))),
+            }) => Err(EngineError::Conflict(
+                ChainConflict::BlocksContradictRecord(conflict),
+            )),
             Err(rejection) => Ok(Err(rejection.into())),
         }
     }
@@ -183,10 +187,10 @@ impl Worker {
         record: &SignedRecord,
         adopted_block: Option<&[u8]>,
         mined: &mut Vec<Tx>,
-    ) -> Result<Result<Activated, RecordRejection>, EngineError> {
+    ) -> Result<Result<RecordActivation, RecordRejection>, EngineError> {
         match self.chain.recovery().activate(record, adopted_block) {
             Ok(activated) => {
-                if let Activated::Now {
+                if let RecordActivation::TookEffect {
                     adopted: Some(adopted),
                 } = &activated
                 {
@@ -194,20 +198,20 @@ impl Worker {
                 }
                 Ok(Ok(activated))
             }
-            Err(RecordError::Rejected(RecordRejection::Conflict(conflict))) => {
-                Err(EngineError::Conflict(ChainConflict::Blocks(conflict)))
-            }
+            Err(RecordError::Rejected(RecordRejection::Conflict(conflict))) => Err(
+                EngineError::Conflict(ChainConflict::BlocksContradictRecord(conflict)),
+            ),
             Err(RecordError::Rejected(rejection)) => Ok(Err(rejection)),
             Err(RecordError::Storage(error)) => Err(error.into()),
         }
     }
 
     /// Puts a record into force, publishes the resulting head, and only then replies.
-    pub(super) fn on_record(
+    pub(super) fn activate_and_publish(
         &mut self,
         record: &SignedRecord,
         adopted_block: Option<&[u8]>,
-        reply: oneshot::Sender<Result<Activated, RecordRejection>>,
+        reply: oneshot::Sender<Result<RecordActivation, RecordRejection>>,
     ) -> Result<(), EngineError> {
         let previous_head = self.chain.head();
         let mut mined = Vec::new();
@@ -221,7 +225,7 @@ impl Worker {
     }
 
     /// Stores the draft of a recovery record on disk, with the block that it adopts.
-    pub(super) fn stage(
+    pub(super) fn stage_draft(
         &mut self,
         ballot: Ballot,
         draft: &EpochRecord,

@@ -10,46 +10,46 @@ use axolotl_common::{
 use super::{
     ClusterView, NodeView,
     machine::Recovery,
-    report::{Advice, Lack, Objection, Summary},
+    report::{NodeObjection, RecoveryAdvice, RecoveryBlocker, RecoverySummary},
 };
 use crate::types::recovery_state::RecoveryIntent;
 
 impl Recovery {
     /// Returns whether a member of `set` counts as a survivor: it is reachable, or the store holds
     /// its statement that it has sealed the epoch.
-    pub(super) fn is_present(
+    pub(super) fn is_survivor(
         &self,
         cluster: &ClusterView<'_>,
         set: &ValidatorSet,
         key: &PublicKey,
     ) -> bool {
-        let statement = self.memory.statements.get(key);
+        let statement = self.durable.statements.get(key);
         cluster.nodes.get(key).is_some_and(NodeView::is_reachable)
             || statement.is_some_and(|signed| signed.statement.sealed >= set.epoch())
     }
 
     /// Returns how many members of `set` count as survivors.
-    pub(super) fn present(&self, cluster: &ClusterView<'_>, set: &ValidatorSet) -> usize {
+    pub(super) fn count_survivors(&self, cluster: &ClusterView<'_>, set: &ValidatorSet) -> usize {
         set.members()
             .iter()
-            .filter(|member| self.is_present(cluster, set, &member.public_key))
+            .filter(|member| self.is_survivor(cluster, set, &member.public_key))
             .count()
     }
 
     /// Sets the status, with the counts of the epoch in force and without advice.
-    pub(super) fn show(
+    pub(super) fn set_status(
         &mut self,
         cluster: &ClusterView<'_>,
         phase: RecoveryPhase,
-        summary: &Summary,
+        summary: &RecoverySummary,
     ) {
-        let Some(set) = cluster.epochs.governing() else {
+        let Some(set) = cluster.epochs.set_in_force() else {
             return;
         };
 
-        let survivors = self.present(cluster, set);
-        let intent = self.memory.ledger.intent;
-        self.shown = Some(RecoveryStatus {
+        let survivors = self.count_survivors(cluster, set);
+        let intent = self.durable.ballot_state.intent;
+        self.status = Some(RecoveryStatus {
             phase,
             epoch: set.epoch(),
             ballot: intent.map(|intent| intent.ballot.to_string()),
@@ -65,26 +65,30 @@ impl Recovery {
     }
 
     /// Adds advice to the status, if this step has set one.
-    pub(super) fn advise(&mut self, advice: Advice) {
-        if let Some(status) = &mut self.shown {
+    pub(super) fn advise(&mut self, advice: RecoveryAdvice) {
+        if let Some(status) = &mut self.status {
             status.advice = Some((&advice).into());
         }
     }
 
     /// Shows that this store may be outdated, so that the recovery waits for a takeover or for the
     /// newest store.
-    pub(super) fn show_stranger(&mut self, cluster: &ClusterView<'_>, reason: &Summary) {
-        self.show(cluster, RecoveryPhase::Waiting, reason);
+    pub(super) fn show_doubtful_store(
+        &mut self,
+        cluster: &ClusterView<'_>,
+        reason: &RecoverySummary,
+    ) {
+        self.set_status(cluster, RecoveryPhase::Waiting, reason);
 
         // A takeover needs the answers of a quorum. With fewer, validators must return first.
         let can_take_over = self
-            .shown
+            .status
             .as_ref()
             .is_some_and(|status| status.survivors >= status.quorum);
         let advice = if can_take_over {
-            Advice::OneRegistry
+            RecoveryAdvice::OneRegistry
         } else {
-            Advice::BringBack {
+            RecoveryAdvice::BringBack {
                 platform: cluster.platform,
             }
         };
@@ -92,20 +96,30 @@ impl Recovery {
     }
 
     /// Shows that the recovery waits for validators to return.
-    pub(super) fn show_missing(&mut self, cluster: &ClusterView<'_>, reason: &Summary) {
-        self.show(cluster, RecoveryPhase::Waiting, reason);
-        self.advise(Advice::BringBack {
+    pub(super) fn show_missing_survivors(
+        &mut self,
+        cluster: &ClusterView<'_>,
+        reason: &RecoverySummary,
+    ) {
+        self.set_status(cluster, RecoveryPhase::Waiting, reason);
+        self.advise(RecoveryAdvice::BringBack {
             platform: cluster.platform,
         });
     }
 
     /// Shows unfit validators as the cause of the halt and advises a restore, if there are too few
     /// survivors and the usual remedies fall short. Returns whether it has set the status.
-    pub(super) fn show_unfit(&mut self, cluster: &ClusterView<'_>, set: &ValidatorSet) -> bool {
-        if cluster.unfit.is_empty() {
+    pub(super) fn try_show_unfit_disks(
+        &mut self,
+        cluster: &ClusterView<'_>,
+        set: &ValidatorSet,
+    ) -> bool {
+        if cluster.unfit_validators.is_empty() {
             return false;
         }
-        let Some(Summary::TooFew { missing, absent }) = self.too_few(cluster, set) else {
+        let Some(RecoverySummary::TooFew { missing, absent }) =
+            self.survivor_shortage(cluster, set)
+        else {
             return false;
         };
 
@@ -128,10 +142,10 @@ impl Recovery {
             return false;
         }
 
-        let nodes = cluster.unfit.clone();
-        let summary = Summary::UnfitDisks { nodes, certified };
-        self.show(cluster, RecoveryPhase::Waiting, &summary);
-        self.advise(Advice::Restore {
+        let nodes = cluster.unfit_validators.clone();
+        let summary = RecoverySummary::UnfitDisks { nodes, certified };
+        self.set_status(cluster, RecoveryPhase::Waiting, &summary);
+        self.advise(RecoveryAdvice::Restore {
             platform: cluster.platform,
         });
         true
@@ -139,65 +153,68 @@ impl Recovery {
 
     /// Shows why an attempt does not proceed. `phase` is shown only if the blocker can resolve
     /// without an operator; otherwise the recovery is shown as waiting, with advice.
-    pub(super) fn show_lack(
+    pub(super) fn show_blocker(
         &mut self,
         cluster: &ClusterView<'_>,
         intent: &RecoveryIntent,
         set: &ValidatorSet,
         phase: RecoveryPhase,
-        blocker: Lack,
+        blocker: RecoveryBlocker,
     ) {
-        self.lacks_blocks = matches!(blocker, Lack::FinalBlocks { .. });
-        if blocker.is_grave() || self.lacks_blocks {
-            let summary = Summary::Lacking {
+        self.survivors_lack_final_block = matches!(blocker, RecoveryBlocker::FinalBlocks { .. });
+        if blocker.needs_investigation() || self.survivors_lack_final_block {
+            let summary = RecoverySummary::Lacking {
                 lack: blocker,
                 vetoes: Vec::new(),
             };
-            self.show(cluster, RecoveryPhase::Waiting, &summary);
-            self.advise(if self.lacks_blocks {
-                Advice::Restore {
+            self.set_status(cluster, RecoveryPhase::Waiting, &summary);
+            self.advise(if self.survivors_lack_final_block {
+                RecoveryAdvice::Restore {
                     platform: cluster.platform,
                 }
             } else {
-                Advice::KeepEvidence
+                RecoveryAdvice::KeepEvidence
             });
             return;
         }
 
-        if !intent.forced && self.show_unfit(cluster, set) {
+        if !intent.forced && self.try_show_unfit_disks(cluster, set) {
             return;
         }
 
         // The operator has already accepted that a forced recovery has too few survivors, so that
         // shortage must not hide a shortage of replacements.
-        let lacks_replacements = matches!(blocker, Lack::Replacements { .. } | Lack::Voting { .. });
-        if let Some(shortage) = self.too_few(cluster, set)
+        let lacks_replacements = matches!(
+            blocker,
+            RecoveryBlocker::Replacements { .. } | RecoveryBlocker::Voting { .. }
+        );
+        if let Some(shortage) = self.survivor_shortage(cluster, set)
             && !(intent.forced && lacks_replacements)
         {
-            self.show_missing(cluster, &shortage);
+            self.show_missing_survivors(cluster, &shortage);
             return;
         }
 
-        let summary = Summary::Lacking {
+        let summary = RecoverySummary::Lacking {
             lack: blocker,
             vetoes: self.current_vetoes(intent, set),
         };
-        if lacks_replacements && !cluster.expects_nodes {
-            self.show(cluster, RecoveryPhase::Waiting, &summary);
-            self.advise(Advice::AddNodes);
+        if lacks_replacements && !cluster.expects_replacements {
+            self.set_status(cluster, RecoveryPhase::Waiting, &summary);
+            self.advise(RecoveryAdvice::AddNodes);
         } else {
-            self.show(cluster, phase, &summary);
+            self.set_status(cluster, phase, &summary);
         }
     }
 
     /// Returns the members that vetoed the seal in their preview for the intent's ballot.
-    fn current_vetoes(&self, intent: &RecoveryIntent, set: &ValidatorSet) -> Vec<Objection> {
+    fn current_vetoes(&self, intent: &RecoveryIntent, set: &ValidatorSet) -> Vec<NodeObjection> {
         let vetoes = set.members().iter().filter_map(|member| {
-            let (_, preview) = self.answers.of(&member.public_key)?.survey.as_ref()?;
+            let (_, preview) = self.answers.of(&member.public_key)?.seal_preview.as_ref()?;
             if preview.statement.ballot != intent.ballot {
                 return None;
             }
-            Some(Objection {
+            Some(NodeObjection {
                 why: preview.veto.clone()?,
                 node: member.node_id.clone(),
             })

@@ -22,37 +22,37 @@ use super::PreviousRun;
 #[derive(Debug)]
 pub struct StatusFacts {
     /// The highest vote that this node has received from each validator, encoded with Borsh.
-    pub votes: BTreeMap<PublicKey, Bytes>,
+    pub highest_votes: BTreeMap<PublicKey, Bytes>,
     /// When the votes of the current validators arrived, and when this node last signed one.
-    pub arrivals: Arrivals,
+    pub vote_arrivals: VoteArrivals,
     /// Each validator's signed note that it has sealed an epoch, encoded with Borsh. The notes come
     /// from the staged draft and from the newest recovery record.
     pub seals: BTreeMap<PublicKey, Bytes>,
     /// The highest epoch that this node has sealed. All earlier epochs are sealed too.
-    pub sealed: Option<Epoch>,
-    /// Whether this node must not vote from its volume. If so, [`Self::votes`] may be incomplete.
-    pub unfit: bool,
+    pub sealed_epoch: Option<Epoch>,
+    /// Whether this node must not vote from its volume. If so, [`Self::highest_votes`] may be incomplete.
+    pub is_unfit: bool,
     /// Whether the engine or the disk has stopped responding.
-    pub hung: bool,
+    pub is_hung: bool,
 }
 
 impl StatusFacts {
     /// Returns the data to report until consensus starts. Peers may need it for their own amnesia
     /// check, before they can decide the blocks that this node is waiting for.
-    pub fn of(previous_run: &PreviousRun, chain: &Chain) -> Self {
+    pub fn at_startup(previous_run: &PreviousRun, chain: &Chain) -> Self {
         let encoded_votes = highest_votes(&previous_run.evidence.log_records)
             .into_iter()
             .map(|(validator, vote)| (validator, encode_vote(&vote)))
             .collect();
-        let has_lost_votes = || previous_run.decide(chain).amnesia.votes.is_some();
+        let has_lost_votes = || previous_run.decide(chain).amnesia.lost_votes.is_some();
 
         Self {
-            votes: encoded_votes,
-            arrivals: Arrivals::default(),
+            highest_votes: encoded_votes,
+            vote_arrivals: VoteArrivals::default(),
             seals: BTreeMap::new(),
-            sealed: None,
-            hung: false,
-            unfit: previous_run.unfit.is_some() || has_lost_votes(),
+            sealed_epoch: None,
+            is_hung: false,
+            is_unfit: previous_run.volume_unfitness.is_some() || has_lost_votes(),
         }
     }
 }
@@ -66,13 +66,13 @@ pub(super) fn encode_vote(vote: &SignedVote) -> Bytes {
 /// When the votes of one validator arrived. This is a [`axolotl_consensus::LastVote`] with its
 /// times converted to the process's clock.
 #[derive(Clone, Copy, Debug)]
-pub struct Arrival {
+pub struct VoteArrival {
     /// The validator.
     pub validator: PublicKey,
     /// The highest height at which the validator has voted.
     pub height: Height,
     /// When the validator's last vote arrived.
-    pub at: Instant,
+    pub last_seen_at: Instant,
     /// Since when other validators' votes have been arriving for higher heights than this one's.
     pub missing_since: Option<Instant>,
     /// Since when this node has been voting at higher heights than this validator.
@@ -81,18 +81,18 @@ pub struct Arrival {
     pub round_trip: Option<Duration>,
     /// The time from the arrival of the last leader's proposals to the arrival of this validator's
     /// prevotes.
-    pub latency: Option<Duration>,
+    pub prevote_delay: Option<Duration>,
 }
 
 /// When the votes of all validators arrived.
 #[derive(Clone, Debug, Default)]
-pub struct Arrivals {
+pub struct VoteArrivals {
     /// One entry for each validator of the epoch in force, including this node.
-    pub votes: Vec<Arrival>,
+    pub votes: Vec<VoteArrival>,
     /// The epoch and height of the last vote that this node signed, and when it first signed at
     /// that height.
-    pub signed: Option<((Epoch, Height), Instant)>,
+    pub last_signed: Option<((Epoch, Height), Instant)>,
 }
 
 /// The [`StatusFacts`], shared between the engine and the network.
-pub type StatusBook = Arc<Mutex<StatusFacts>>;
+pub type SharedStatusFacts = Arc<Mutex<StatusFacts>>;

@@ -3,7 +3,7 @@
 //! The *target block* is the block whose state the peer serves. State sync has three stages:
 //!
 //! 1. [`EpochWalk`] follows the epochs from the genesis up to the target block, and verifies it.
-//! 2. [`StateCopy`] verifies each part of the state against the target block's state root, and
+//! 2. [`StateSyncDownload`] verifies each part of the state against the target block's state root, and
 //!    writes it to the *download store*, a separate file beside the chain's state store.
 //! 3. [`StateSync::adopt`] replaces the chain's state store with the download store.
 //!
@@ -37,13 +37,13 @@ use axolotl_storage::{
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use self::writer::CopyWriter;
+use self::writer::StateSyncWriter;
 use super::{
-    Chain, Inner, RawBlock, StorageError, StorageOptions,
+    Chain, RawBlock, SharedChainState, StorageError, StorageOptions,
     error::RepairFault,
-    follow::{FollowFault, Follower, begins_epoch},
-    inner::receipts_of,
-    open::{STATE_FILE, drop_staged, open_store},
+    follow::{EpochFollower, FollowFault, begins_epoch},
+    open::{STATE_FILE, clear_obsolete_draft, open_store},
+    shared::decode_verified_receipts,
 };
 
 /// Name of the download store in the data directory.
@@ -51,7 +51,7 @@ const DOWNLOAD_FILE: &str = "copy.redb";
 
 /// Why a peer's answer is refused, or state sync cannot continue.
 #[derive(Debug, thiserror::Error)]
-pub enum CopyFault {
+pub enum StateSyncFault {
     /// A block does not follow from the blocks before it. The peer is at fault.
     #[error(transparent)]
     Follow(#[from] FollowFault),
@@ -60,7 +60,7 @@ pub enum CopyFault {
     Receipts(#[from] RepairFault),
     /// This node holds another final block at this height: one of the two chains is a fork.
     #[error("block {0} differs from this node's block: one of the two chains is a fork")]
-    OtherChain(Height),
+    ConflictingBlock(Height),
     /// The target block is proven only by an epoch that has ended, whose keys may have leaked.
     #[error("block {height} is from epoch {found}, but epoch {trusted} is in force")]
     OldEpoch {
@@ -79,7 +79,7 @@ pub enum CopyFault {
     Storage(#[from] StorageError),
 }
 
-impl CopyFault {
+impl StateSyncFault {
     /// Returns whether the peer that gave the answer is at fault.
     pub fn is_peer_fault(&self) -> bool {
         // An old epoch is no fault, because an honest peer's last checkpoint may be that old.
@@ -101,7 +101,7 @@ struct SavedDownload {
 
 /// A state sync that an earlier process started and did not finish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct UnfinishedCopy {
+pub struct UnfinishedStateSync {
     /// Height of the target block.
     pub height: Height,
     /// The peer that served the state. Other peers rarely have a checkpoint at the same block.
@@ -112,45 +112,45 @@ pub struct UnfinishedCopy {
 #[derive(Debug)]
 pub struct EpochWalk {
     chain: Chain,
-    follower: Follower,
+    follower: EpochFollower,
     /// Heights of the verified blocks that begin epochs.
-    epochs: Vec<u64>,
+    epoch_block_heights: Vec<u64>,
     /// The hashes that the blocks which begin epochs must have, if they are known in advance.
-    expected: Option<Vec<B256>>,
+    expected_hashes: Option<Vec<B256>>,
     /// The peer that serves the state.
     peer: Option<PublicKey>,
     /// The oldest epoch that may prove the target block.
-    trusted: Epoch,
+    min_epoch: Epoch,
 }
 
 impl EpochWalk {
     /// Starts a walk at the genesis.
     pub fn new(chain: Chain) -> Self {
         Self {
-            follower: Follower::new(chain.spec().clone()),
+            follower: EpochFollower::new(chain.spec().clone()),
             chain,
-            epochs: Vec::new(),
-            expected: None,
+            epoch_block_heights: Vec::new(),
+            expected_hashes: None,
             peer: None,
-            trusted: Epoch(0),
+            min_epoch: Epoch(0),
         }
     }
 
     /// Sets the peer that serves the state, and the newest epoch that this node knows from a
     /// trusted source. A state from an older epoch is refused, because anyone who has obtained that
     /// epoch's keys can sign another continuation of the chain.
-    pub fn of_peer(self, peer: PublicKey, newest_known_epoch: Epoch) -> Self {
+    pub fn with_peer(self, peer: PublicKey, newest_known_epoch: Epoch) -> Self {
         Self {
             peer: Some(peer),
-            trusted: newest_known_epoch,
+            min_epoch: newest_known_epoch,
             ..self
         }
     }
 
-    /// Restricts the walk to the blocks that an [`EpochSurvey`](super::EpochSurvey) has verified.
-    pub fn through(self, block_hashes: Vec<B256>) -> Self {
+    /// Restricts the walk to the blocks that an [`EpochPrecheck`](super::EpochPrecheck) has verified.
+    pub fn with_expected_blocks(self, block_hashes: Vec<B256>) -> Self {
         Self {
-            expected: Some(block_hashes),
+            expected_hashes: Some(block_hashes),
             ..self
         }
     }
@@ -165,16 +165,16 @@ impl EpochWalk {
     ///
     /// # Errors
     /// If the block does not follow, conflicts with one of this node's blocks, or the disk fails.
-    pub fn follow(&mut self, raw: &RawBlock) -> Result<(), CopyFault> {
+    pub fn follow(&mut self, raw: &RawBlock) -> Result<(), StateSyncFault> {
         let block = self.follower.follow(raw)?;
-        if let Some(expected_hashes) = &self.expected
-            && expected_hashes.get(self.epochs.len()) != Some(&block.hash())
+        if let Some(expected_hashes) = &self.expected_hashes
+            && expected_hashes.get(self.epoch_block_heights.len()) != Some(&block.hash())
         {
             return Err(FollowFault::OutOfOrder(Height(block.header.number)).into());
         }
 
         self.chain.state_sync().log_epoch_block(raw, &block)?;
-        self.epochs.push(block.header.number);
+        self.epoch_block_heights.push(block.header.number);
         Ok(())
     }
 
@@ -183,45 +183,47 @@ impl EpochWalk {
     ///
     /// # Errors
     /// If the block does not follow, its epoch is too old, or the disk fails.
-    pub fn copy(
+    pub fn start_download(
         mut self,
         target: &RawBlock,
         encoded_receipts: Option<&Bytes>,
-    ) -> Result<StateCopy, CopyFault> {
+    ) -> Result<StateSyncDownload, StateSyncFault> {
         let (block, raw) = self.follower.end_at(target)?;
         let height = block.header.number;
 
-        let epoch = raw.epoch_under(&self.follower.tip().head.validators);
-        if epoch < self.trusted {
-            return Err(CopyFault::OldEpoch {
+        let epoch = raw.vouching_epoch_given(&self.follower.tip().head.validators);
+        if epoch < self.min_epoch {
+            return Err(StateSyncFault::OldEpoch {
                 height: Height(height),
                 found: epoch,
-                trusted: self.trusted,
+                trusted: self.min_epoch,
             });
         }
 
         // If the target block begins an epoch, the walk may already have passed it.
-        if begins_epoch(&block.header, &raw.proof) && self.epochs.last() != Some(&height) {
-            self.epochs.push(height);
+        if begins_epoch(&block.header, &raw.proof)
+            && self.epoch_block_heights.last() != Some(&height)
+        {
+            self.epoch_block_heights.push(height);
         }
 
         // A block without transactions has no receipts that the peer could have lost.
-        let mut receipts = receipts_of(&block, encoded_receipts)?;
+        let mut receipts = decode_verified_receipts(&block, encoded_receipts)?;
         if receipts.is_none() && block.transactions.is_empty() {
             receipts = Some(Vec::new());
         }
 
-        let path = self.chain.inner.dir.join(DOWNLOAD_FILE);
+        let path = self.chain.shared.dir.join(DOWNLOAD_FILE);
         let (store, download) = self.chain.state_sync().open_download(&path, &block)?;
-        let batch_bytes = self.chain.inner.options.copy_batch_bytes;
-        Ok(StateCopy {
+        let batch_bytes = self.chain.shared.options.copy_batch_bytes;
+        Ok(StateSyncDownload {
             walk: self,
             receipts,
             block,
             raw,
             epoch,
             path,
-            writer: CopyWriter::new(store, batch_bytes),
+            writer: StateSyncWriter::new(store, batch_bytes),
             download,
         })
     }
@@ -229,7 +231,7 @@ impl EpochWalk {
 
 /// The download of the state at a verified target block.
 #[derive(Debug)]
-pub struct StateCopy {
+pub struct StateSyncDownload {
     /// The finished walk, whose tip is the target block.
     walk: EpochWalk,
     /// The target block.
@@ -242,11 +244,11 @@ pub struct StateCopy {
     receipts: Option<Vec<Receipt>>,
     /// Path of the download store.
     path: PathBuf,
-    writer: CopyWriter,
+    writer: StateSyncWriter,
     download: Download,
 }
 
-impl StateCopy {
+impl StateSyncDownload {
     /// Returns the chain that will adopt the state.
     pub(super) fn chain(&self) -> &Chain {
         &self.walk.chain
@@ -280,7 +282,7 @@ impl StateCopy {
     }
 
     /// Returns the next part to request. The request stays open until it is passed to
-    /// [`StateCopy::take`] or [`StateCopy::give_back`].
+    /// [`StateSyncDownload::take`] or [`StateSyncDownload::requeue`].
     pub fn next_request(&mut self) -> Option<PartRequest> {
         self.download.next_request()
     }
@@ -293,15 +295,15 @@ impl StateCopy {
     }
 
     /// Returns a request to the queue, because it got no valid answer.
-    pub fn give_back(&mut self, request: PartRequest) {
+    pub fn requeue(&mut self, request: PartRequest) {
         self.download.give_back(request);
     }
 
     /// Verifies an answer and accepts it. Ignores an answer to a request that is not open.
     ///
     /// # Errors
-    /// If the answer is invalid, which leaves the request open; and as [`StateCopy::accept`].
-    pub fn take(&mut self, request: &PartRequest, part: Part) -> Result<(), CopyFault> {
+    /// If the answer is invalid, which leaves the request open; and as [`StateSyncDownload::accept`].
+    pub fn take(&mut self, request: &PartRequest, part: Part) -> Result<(), StateSyncFault> {
         if let Some(check) = self.download.check(request) {
             self.accept(check.verify(part)?)?;
         }
@@ -344,7 +346,7 @@ impl StateCopy {
     /// Writes the parts that have arrived, and the progress. Both are durable when this returns.
     ///
     /// # Errors
-    /// As [`StateCopy::accept`].
+    /// As [`StateSyncDownload::accept`].
     pub fn save(&mut self) -> Result<(), StorageError> {
         self.start_write()?;
         self.writer.wait()
@@ -359,7 +361,7 @@ impl StateCopy {
             download: self.download.clone(),
         };
         let progress = borsh::to_vec(&saved).expect("writing to a Vec does not fail");
-        self.writer.start(progress)
+        self.writer.start_batch(progress)
     }
 }
 
@@ -367,19 +369,19 @@ impl StateCopy {
 /// [`Chain::state_sync`].
 #[derive(Clone, Copy, Debug)]
 pub struct StateSync<'a> {
-    pub(super) inner: &'a Inner,
+    pub(super) shared: &'a SharedChainState,
 }
 
 impl StateSync<'_> {
     /// Returns the state sync that was in progress when the previous process ended, if any.
-    pub fn unfinished_copy(&self) -> Option<UnfinishedCopy> {
-        let path = self.inner.dir.join(DOWNLOAD_FILE);
+    pub fn unfinished(&self) -> Option<UnfinishedStateSync> {
+        let path = self.shared.dir.join(DOWNLOAD_FILE);
         if !path.exists() {
             return None;
         }
 
         let (_, saved) = self.open_saved_download(&path)?;
-        Some(UnfinishedCopy {
+        Some(UnfinishedStateSync {
             height: Height(saved.height),
             peer: saved.peer,
         })
@@ -396,10 +398,10 @@ impl StateSync<'_> {
     ///
     /// # Errors
     /// Every error is fatal: the process must exit.
-    pub fn adopt(&self, downloaded: StateCopy) -> Result<bool, StorageError> {
-        self.inner.check()?;
+    pub fn adopt(&self, downloaded: StateSyncDownload) -> Result<bool, StorageError> {
+        self.shared.ensure_not_failed()?;
         let result = self.try_adopt(downloaded);
-        self.inner.keep_failure(result)
+        self.shared.remember_if_fatal(result)
     }
 
     /// Opens an existing download store. Returns `None` if it is damaged or has no saved progress.
@@ -412,8 +414,8 @@ impl StateSync<'_> {
 
     /// Opens or creates a download store, with an address index if the chain's store has one.
     fn open_download_store(&self, path: &Path) -> Result<StateStore, StorageError> {
-        let store = open_store(path, &self.inner.options)?;
-        let has_address_index = self.inner.layers.store().has_addresses();
+        let store = open_store(path, &self.shared.options)?;
+        let has_address_index = self.shared.layers.store().has_addresses();
         Ok(store.with_addresses(Some(has_address_index))?)
     }
 
@@ -439,16 +441,16 @@ impl StateSync<'_> {
 
     /// Logs a block that begins an epoch, without receipts. If the log already has the block, that
     /// record is left alone, because it may have the receipts.
-    fn log_epoch_block(&self, raw: &RawBlock, block: &Block) -> Result<(), CopyFault> {
+    fn log_epoch_block(&self, raw: &RawBlock, block: &Block) -> Result<(), StateSyncFault> {
         let height = Height(block.header.number);
 
         // Keep backfill and consensus from logging the same block between the read and the write
         // below. The write would replace their record, which has receipts, with one that has none.
-        let _oldest_guard = self.inner.oldest_moves.lock();
-        let _tip_guard = self.inner.tip_lock.read();
+        let _oldest_guard = self.shared.oldest_block_lock.lock();
+        let _tip_guard = self.shared.tip_lock.read();
 
-        let is_on_local_chain = height <= self.inner.tip().head.height();
-        let logged = match self.inner.blocks.read(height) {
+        let is_on_local_chain = height <= self.shared.tip().head.height();
+        let logged = match self.shared.block_log.read(height) {
             Ok(logged) => logged,
             // Leave a damaged block of the local chain to repair, which restores its receipts too.
             Err(BlockLogError::Damaged { .. }) if is_on_local_chain => return Ok(()),
@@ -459,7 +461,7 @@ impl StateSync<'_> {
 
         match logged {
             Some(record) if record.block() == &raw.block[..] => Ok(()),
-            Some(_) if is_on_local_chain => Err(CopyFault::OtherChain(height)),
+            Some(_) if is_on_local_chain => Err(StateSyncFault::ConflictingBlock(height)),
             _ => Ok(self.log_unexecuted_block(raw, block, None)?),
         }
     }
@@ -472,33 +474,33 @@ impl StateSync<'_> {
         receipts: Option<&[Receipt]>,
     ) -> Result<(), StorageError> {
         for signed in &raw.records {
-            self.inner.records.lock().put_if_absent(signed)?;
+            self.shared.record_store.lock().put_if_absent(signed)?;
         }
         if let Some(signed) = raw.proof.record() {
-            self.inner.records.lock().put_if_absent(signed)?;
+            self.shared.record_store.lock().put_if_absent(signed)?;
         }
 
-        self.inner
+        self.shared
             .log_block(block, &raw.block, &raw.proof, receipts)
     }
 
     /// Performs [`Self::adopt`]. The module's page lists what a crash after each step leaves.
-    fn try_adopt(&self, mut downloaded: StateCopy) -> Result<bool, StorageError> {
-        self.inner.publish()?;
+    fn try_adopt(&self, mut downloaded: StateSyncDownload) -> Result<bool, StorageError> {
+        self.shared.publish()?;
 
         // Stop all other writers. To avoid a deadlock, the checkpointer is always locked before the
         // tip.
-        let oldest_guard = self.inner.oldest_moves.lock();
-        let mut checkpointer = self.inner.checkpointer.lock();
+        let oldest_guard = self.shared.oldest_block_lock.lock();
+        let mut checkpointer = self.shared.checkpointer.lock();
         checkpointer.join()?;
-        let tip_guard = self.inner.tip_lock.write();
+        let tip_guard = self.shared.tip_lock.write();
 
         // During the download, the local chain may have reached the target block, or entered an
         // epoch that the downloaded chain did not pass through.
         let height = downloaded.height();
-        let local_tip = self.inner.tip();
+        let local_tip = self.shared.tip();
         let target_tip = downloaded.walk.follower.tip().clone();
-        if height <= local_tip.head.height() || !target_tip.has_passed(&local_tip) {
+        if height <= local_tip.head.height() || !target_tip.may_descend_from(&local_tip) {
             drop(downloaded.writer);
             remove_if_there(&downloaded.path)?;
             return Ok(false);
@@ -509,19 +511,19 @@ impl StateSync<'_> {
 
         // Keep the newest authority generation that either chain knows. This node's version of a
         // record may be signed by a later authority than the peer's version.
-        let new_tip = target_tip.knowing(local_tip.head.generation);
+        let new_tip = target_tip.with_min_generation(local_tip.head.authority_generation);
 
         // Make the target block durable before the checkpoint that refers to it.
         let receipts = downloaded.receipts.as_deref();
         self.log_unexecuted_block(&downloaded.raw, &downloaded.block, receipts)?;
-        self.inner.blocks.sync()?;
-        self.inner.blocks.sync_index()?;
-        self.inner.blocks.set_oldest(height)?;
+        self.shared.block_log.sync()?;
+        self.shared.block_log.sync_index()?;
+        self.shared.block_log.set_oldest(height)?;
 
         // Complete the download store with the upper trie nodes and the index entries.
         let mut final_batch = Pending::default();
         final_batch.add(downloaded.download.finish());
-        final_batch.epochs = downloaded.walk.epochs;
+        final_batch.epochs = downloaded.walk.epoch_block_heights;
         let transactions = &downloaded.block.transactions;
         let logs = LogTerm::of_receipts(receipts.unwrap_or_default());
         final_batch.index(new_tip.head.hash, height.0, transactions, &logs);
@@ -530,24 +532,24 @@ impl StateSync<'_> {
         }
 
         // Once this checkpoint is committed, the state counts as adopted even after a crash.
-        let log_position = self.inner.checkpoints().log_position(height);
-        let checkpoint = new_tip.checkpoint(&self.inner.spec, log_position);
+        let log_position = self.shared.checkpoints().log_position(height);
+        let checkpoint = new_tip.checkpoint(&self.shared.spec, log_position);
         store.commit(&final_batch, &checkpoint)?;
-        replace_state_file(&self.inner.dir)?;
+        replace_state_file(&self.shared.dir)?;
 
         // Switch the chain in memory to the new store.
         let (_, base) = store.base()?;
-        self.inner.layers.replace(store, base);
-        self.inner.has_state();
-        checkpointer.restart(height.0);
-        self.inner.set_tip(new_tip);
+        self.shared.layers.replace(store, base);
+        self.shared.mark_state_present();
+        checkpointer.note_checkpoint(height.0);
+        self.shared.set_tip(new_tip);
         drop(tip_guard);
         drop(checkpointer);
         drop(oldest_guard);
 
-        drop_staged(self.inner)?;
+        clear_obsolete_draft(self.shared)?;
         tracing::info!(%height, "state sync complete; backfilling older blocks in the background");
-        self.inner.publish()?;
+        self.shared.publish()?;
         Ok(true)
     }
 }
