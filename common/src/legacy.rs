@@ -58,10 +58,11 @@ fn decode_ending_in_record<T: BorshDeserialize>(
 /// When the bytes are in neither.
 pub fn decode_promises(bytes: &[u8]) -> io::Result<Promises> {
     Promises::try_from_slice(bytes).or_else(|error| {
-        let (met, promised) = BorshDeserialize::try_from_slice(bytes).map_err(|_| error)?;
+        let (accepted_start, promised_ballot) =
+            BorshDeserialize::try_from_slice(bytes).map_err(|_| error)?;
         Ok(Promises {
-            accepted_start: met,
-            promised_ballot: promised,
+            accepted_start,
+            promised_ballot,
             ..Promises::default()
         })
     })

@@ -103,7 +103,8 @@ pub fn execution_budget_ms(timing: &Timing) -> u64 {
     timing.max_timeout_ms.saturating_sub(EXCHANGE_MS) / 2
 }
 
-/// Returns the gas that the reference machine executes in [`execution_budget_ms`] at its slowest rate.
+/// Returns the gas that the reference machine executes in [`execution_budget_ms`] at its slowest
+/// rate.
 pub fn executable_gas(timing: &Timing) -> u64 {
     execution_budget_ms(timing).saturating_mul(SLOWEST_GAS_PER_MS)
 }

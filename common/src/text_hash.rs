@@ -3,8 +3,8 @@
 //!
 //! SHA-256 reads blocks of 64 bytes, and keeps only a state of 32 bytes between them. From that
 //! *midstate* and the rest of the text, anybody can compute the hash of the whole text
-//! ([`HashedPrefix::hash_with`]). To forge another end under the same hash, an attacker would have to
-//! find a state and a block that give this hash, which is as hard as finding a second preimage.
+//! ([`HashedPrefix::hash_with`]). To forge another end under the same hash, an attacker would have
+//! to find a state and a block that give this hash, which is as hard as finding a second preimage.
 
 use serde::{Deserialize, Serialize};
 use sha2::{compress256, digest::generic_array::GenericArray};

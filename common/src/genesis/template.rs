@@ -134,7 +134,7 @@ impl GenesisTemplate {
         })
     }
 
-    /// Replaces the template's accounts by accounts that stay in a file. `accounts_hash_state` is the state of
+    /// Replaces the template's accounts by accounts that stay in a file. `accounts` is the state of
     /// SHA-256 after the canonical text up to their end.
     #[must_use]
     pub fn with_accounts_in_file(mut self, accounts: HashedPrefix) -> Self {

@@ -144,8 +144,8 @@ pub fn check_members(record: &EpochRecord) -> Result<(), MembersFault> {
 ///
 /// A change of forks or parameters depends on the chain's state, and is checked by
 /// [`ForkSchedule::with_change`](crate::ForkSchedule::with_change) and
-/// [`ParamsSchedule::with_change`](crate::ParamsSchedule::with_change). Whether a validator votes for a block
-/// with a valid record is decided in `axolotl_consensus::seats`.
+/// [`ParamsSchedule::with_change`](crate::ParamsSchedule::with_change). Whether a validator votes
+/// for a block with a valid record is decided in `axolotl_consensus::seats`.
 ///
 /// # Errors
 /// The first fault found.

@@ -207,8 +207,8 @@ impl ParamsSchedule {
         Ok(current.with_change_unchecked(change, height))
     }
 
-    /// Applies a change like [`Self::with_change`], but without checking it. This is for a change that a
-    /// final block has already carried.
+    /// Applies a change like [`Self::with_change`], but without checking it. This is for a change
+    /// that a final block has already carried.
     #[must_use]
     pub fn with_change_unchecked(&self, change: &ParamsChange, height: Height) -> Self {
         match change {

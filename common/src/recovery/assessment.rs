@@ -200,10 +200,10 @@ fn assess(
 
     // An author that has forgotten votes may have forgotten a lock too, so it is not a survivor.
     let mut trusted_statements = Vec::new();
-    let mut ignored = Vec::new();
+    let mut ignored_authors = Vec::new();
     for &statement in &latest_statements {
         if is_stale(statement, &latest_statements) {
-            ignored.push((
+            ignored_authors.push((
                 statement.author,
                 "other validators saw later votes from it than it reports",
             ));
@@ -213,11 +213,16 @@ fn assess(
     }
 
     let highest = statement_with_highest_head(&trusted_statements)?;
-    let governing = highest.governing;
+    let governing_epoch = highest.governing;
     let governing_set = sets
-        .get(&governing)
-        .ok_or(RecoveryObstacle::UnknownEpoch(governing))?;
-    let survivors = require_survivors(&trusted_statements, governing, governing_set, is_forced)?;
+        .get(&governing_epoch)
+        .ok_or(RecoveryObstacle::UnknownEpoch(governing_epoch))?;
+    let survivors = require_survivors(
+        &trusted_statements,
+        governing_epoch,
+        governing_set,
+        is_forced,
+    )?;
 
     // The lost validators may have finalised one more block. If so, a survivor is locked on it.
     let locks: Vec<(&PublicKey, &StatedLock)> = trusted_statements
@@ -225,7 +230,7 @@ fn assess(
         .filter(|statement| survivors.contains(&statement.author))
         .filter_map(|statement| Some((&statement.author, statement.lock.as_ref()?)))
         .filter(|(_, lock)| {
-            lock.proof.height == highest.head.next() && lock.proof.epoch == governing
+            lock.proof.height == highest.head.next() && lock.proof.epoch == governing_epoch
         })
         .collect();
     let adopted_lock = lock_of_highest_round(&locks)?;
@@ -251,13 +256,13 @@ fn assess(
     Ok(RecoveryAssessment {
         head: highest.head,
         head_hash: highest.head_hash,
-        governing_epoch: governing,
+        governing_epoch,
         adopted_lock: adopted_lock.cloned(),
         block_holders,
         planned_epoch,
         survivors,
         margin,
-        ignored_authors: ignored,
+        ignored_authors,
     })
 }
 

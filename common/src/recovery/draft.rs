@@ -139,7 +139,8 @@ pub enum AcknowledgementFault {
     /// An acknowledgement has an invalid signature.
     #[error("invalid acknowledgement from {0}")]
     Signature(PublicKey),
-    /// Too few validators of the governing epoch staged the draft; see [`check_governing_acknowledgements`].
+    /// Too few validators of the governing epoch staged the draft; see
+    /// [`check_governing_acknowledgements`].
     #[error("staged by {have} validators of the adopted block ({needed} required)")]
     TooFewOfGoverningSet {
         /// Validators of that epoch that have staged the draft.

@@ -5,9 +5,9 @@
 //! 1. The surviving validators *seal*: they durably promise not to vote again in the epoch. Each
 //!    then signs a [`Statement`] of its last block and its lock. A node refuses to seal while the
 //!    chain may be alive ([`Veto`]), and obeys no outdated registry or ballot ([`Promises`]).
-//! 2. The statements determine the *base*, the last block of the old epoch ([`RecoveryAssessment`]). The base
-//!    is the highest final block that they report, or a locked block directly above that. The
-//!    recovery *adopts* such a locked block, which makes it final.
+//! 2. The statements determine the *base*, the last block of the old epoch
+//!    ([`RecoveryAssessment`]). The base is the highest final block that they report, or a locked
+//!    block directly above that. The recovery *adopts* such a locked block, which makes it final.
 //! 3. The registry writes a *draft*: an unsigned epoch record with the new validators, the
 //!    statements and the base ([`Handover`]). Nodes *stage* the draft, that is, store it durably,
 //!    and each answers with an [`Acknowledgement`].

@@ -133,8 +133,8 @@ impl Promises {
         }
     }
 
-    /// Accepts a registry like [`Self::accept_registry_under_mandate`], on a chain with offline keys. There a takeover
-    /// needs an authority of a higher generation than the last registry had.
+    /// Accepts a registry like [`Self::accept_registry_under_mandate`], on a chain with offline
+    /// keys. There a takeover needs an authority of a higher generation than the last registry had.
     ///
     /// # Errors
     /// When the node must refuse the registry.
@@ -156,7 +156,8 @@ impl Promises {
         self.accept_registry_under_mandate(mandate, starts, take_over)
     }
 
-    /// Accepts a registry like [`Self::accept_registry`], on a chain whose authority can be replaced.
+    /// Accepts a registry like [`Self::accept_registry`], on a chain whose authority can be
+    /// replaced.
     ///
     /// # Errors
     /// When the node must refuse the registry.
@@ -335,7 +336,8 @@ mod tests {
         let met_b = promised.accept_registry(&[a, b], false).unwrap();
         assert!(met_b.check(&ballot(a, 9)).is_err(), "a has spoken its last");
         assert_eq!(met_b.check(&ballot(b, 1)), Ok(()));
-        // The promise survives a take-over: the counter of the new start must be above all that were seen.
+        // The promise survives a take-over: the counter of the new start must be above all that
+        // were seen.
         let low = start(1, 9);
         let taken = met_b
             .promise(&ballot(b, 1))

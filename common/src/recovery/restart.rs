@@ -9,8 +9,8 @@
 //!
 //! 1. If the genesis names offline keys, enough of their holders must approve the record
 //!    ([`check_restart`]). So must the owners, if the seats have any.
-//! 2. No member has the key or the volume of an earlier validator ([`find_reused_validator`]), so each vote
-//!    counts on only one of the two chains.
+//! 2. No member has the key or the volume of an earlier validator ([`find_reused_validator`]), so
+//!    each vote counts on only one of the two chains.
 //! 3. A node with other blocks above the base does not follow the record. If offline keys or owners
 //!    approved the record, the node stops, as after any conflict. Otherwise the node refuses the
 //!    record and reports the authority as misbehaving: a stolen key alone must stop no node.

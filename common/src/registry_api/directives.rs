@@ -307,8 +307,8 @@ pub struct RecoveryAnswer {
     pub seal_preview: Option<Box<SealPreview>>,
     /// Answer to [`Directive::Seal`]: the node's statement.
     pub statement: Option<Box<SignedStatement>>,
-    /// Sent with `seal_preview` or `statement`: the planned record in the block that the node is locked
-    /// on.
+    /// Sent with `seal_preview` or `statement`: the planned record in the block that the node is
+    /// locked on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub locked: Option<Box<SignedRecord>>,
     /// Answer to [`Directive::Stage`]: the node has staged the draft.

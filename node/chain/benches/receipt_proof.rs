@@ -1,4 +1,5 @@
-//! A receipt proof across 1,000 replacements among four validators: `cargo bench -p axolotl-chain --bench receipt_proof`.
+//! A receipt proof across 1,000 replacements among four validators:
+//! `cargo bench -p axolotl-chain --bench receipt_proof`.
 #![allow(clippy::unwrap_used, missing_docs, reason = "as in tests")]
 
 #[path = "../src/tests/support/mod.rs"]

@@ -20,8 +20,8 @@ use super::{
 };
 use crate::epochs::is_signed_by_authority;
 
-/// Under [`CertificateVerification::Sampled`], one in this many certificates has its signatures verified. That
-/// adds a few per cent to the cost of an empty block.
+/// Under [`CertificateVerification::Sampled`], one in this many certificates has its signatures
+/// verified. That adds a few per cent to the cost of an empty block.
 const CERTIFICATE_SAMPLE_STRIDE: u64 = 256;
 /// Bytes of blocks to verify that justify one more thread.
 const BYTES_PER_CORE: usize = 64 << 10;

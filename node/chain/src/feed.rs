@@ -1,8 +1,8 @@
 //! The stream of blocks that a node sends to a continuous backup.
 //!
 //! The stream consists of *stream records*: a length (4 bytes, little-endian), then that many bytes
-//! of borsh. A record holds a [`BlockFeedFrame`] of blocks. On request, each frame is followed by a record
-//! with the [`BlockResults`] of its blocks.
+//! of borsh. A record holds a [`BlockFeedFrame`] of blocks. On request, each frame is followed by a
+//! record with the [`BlockResults`] of its blocks.
 //!
 //! The stream opens with all earlier blocks that begin epochs, so that a
 //! [`History`](crate::History) can verify it from the genesis.

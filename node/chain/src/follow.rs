@@ -334,8 +334,8 @@ pub(crate) fn body_matches_header(block: &Block) -> bool {
 }
 
 /// Lets a record be validated without executing the block that it adopts. The validators who staged
-/// the record executed that block, and the record names them. The [`EpochFollower`] has already compared
-/// the block's body with its header.
+/// the record executed that block, and the record names them. The [`EpochFollower`] has already
+/// compared the block's body with its header.
 struct SkipExecution<'a>(&'a ChainSpec);
 
 impl CheckDraft for SkipExecution<'_> {}

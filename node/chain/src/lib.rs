@@ -29,9 +29,9 @@
 //!
 //! # State sync
 //!
-//! A node that is far behind copies the state of its peers ([`StateSyncDownload`]), and then fetches the
-//! blocks below ([`Backfill`]). Until then it may have no state at all: see [`Chain::lacks_state`].
-//! The same data in a file is a backup: see [`SnapshotFiles::export`].
+//! A node that is far behind copies the state of its peers ([`StateSyncDownload`]), and then
+//! fetches the blocks below ([`Backfill`]). Until then it may have no state at all: see
+//! [`Chain::lacks_state`]. The same data in a file is a backup: see [`SnapshotFiles::export`].
 //!
 //! # Epochs
 //!

@@ -49,8 +49,8 @@ impl Scrub {
         }
     }
 
-    /// Reads and checks the next block. After [`BlockScrubOutcome::Damaged`], the next step reads the same
-    /// block again, unless the caller skips it.
+    /// Reads and checks the next block. After [`BlockScrubOutcome::Damaged`], the next step reads
+    /// the same block again, unless the caller skips it.
     ///
     /// # Errors
     /// If the disk fails.

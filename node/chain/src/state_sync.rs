@@ -3,8 +3,8 @@
 //! The *target block* is the block whose state the peer serves. State sync has three stages:
 //!
 //! 1. [`EpochWalk`] follows the epochs from the genesis up to the target block, and verifies it.
-//! 2. [`StateSyncDownload`] verifies each part of the state against the target block's state root, and
-//!    writes it to the *download store*, a separate file beside the chain's state store.
+//! 2. [`StateSyncDownload`] verifies each part of the state against the target block's state root,
+//!    and writes it to the *download store*, a separate file beside the chain's state store.
 //! 3. [`StateSync::adopt`] replaces the chain's state store with the download store.
 //!
 //! The node keeps its votes, seals and promises, and consensus resumes above the target block.
@@ -147,7 +147,8 @@ impl EpochWalk {
         }
     }
 
-    /// Restricts the walk to the blocks that an [`EpochPrecheck`](super::EpochPrecheck) has verified.
+    /// Restricts the walk to the blocks that an [`EpochPrecheck`](super::EpochPrecheck) has
+    /// verified.
     pub fn with_expected_blocks(self, block_hashes: Vec<B256>) -> Self {
         Self {
             expected_hashes: Some(block_hashes),
@@ -302,7 +303,8 @@ impl StateSyncDownload {
     /// Verifies an answer and accepts it. Ignores an answer to a request that is not open.
     ///
     /// # Errors
-    /// If the answer is invalid, which leaves the request open; and as [`StateSyncDownload::accept`].
+    /// If the answer is invalid, which leaves the request open; and as
+    /// [`StateSyncDownload::accept`].
     pub fn take(&mut self, request: &PartRequest, part: Part) -> Result<(), StateSyncFault> {
         if let Some(check) = self.download.check(request) {
             self.accept(check.verify(part)?)?;

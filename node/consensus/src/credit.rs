@@ -6,8 +6,8 @@
 //!
 //! The pause exists to gather transactions. A client that awaits its receipt before it sends again
 //! adds nothing during a pause, and is only delayed by it. Such a pause is called *futile*. After
-//! [`FUTILE_PAUSES_BEFORE_REFILL`] of them in a row, each futile pause refills the bucket, until a pause gathers
-//! transactions again.
+//! [`FUTILE_PAUSES_BEFORE_REFILL`] of them in a row, each futile pause refills the bucket, until a
+//! pause gathers transactions again.
 
 use std::time::Duration;
 

@@ -103,8 +103,8 @@ pub enum Effect {
     },
     /// Cancel a timer.
     CancelTimer(TimerId),
-    /// Build a block on top of the chain, and answer with [`crate::Input::BlockBuilt`]. If no answer
-    /// comes, the only consequence is that the round fails.
+    /// Build a block on top of the chain, and answer with [`crate::Input::BlockBuilt`]. If no
+    /// answer comes, the only consequence is that the round fails.
     BuildBlock {
         /// Height of the block.
         height: Height,

@@ -10,8 +10,8 @@
 //! 1. **Contact.** Heartbeats from a quorum that may vote are a sign of life, just as a block is.
 //!    So an idle chain needs no blocks to keep its veto in force.
 //! 2. **Idle blocks.** Empty blocks are rare only while every validator's heartbeats arrive and
-//!    none asks for blocks. Otherwise they come every [`FREQUENT_BLOCK_INTERVAL`], the rate that all
-//!    failure detection by votes assumes.
+//!    none asks for blocks. Otherwise they come every [`FREQUENT_BLOCK_INTERVAL`], the rate that
+//!    all failure detection by votes assumes.
 //! 3. **Exits.** A validator has *exited* if it closed its connection and has sent nothing since.
 //!    With `n` validators and a quorum of `q`, the veto shrinks to `exitVetoMs` once `n - q + 1`
 //!    connected validators, and at least two, each report the exits of the same `n - q + 1` others.

@@ -31,10 +31,11 @@
 //! - what is logged and replayed ([`LogRecord`]);
 //! - whether this node may sign at all (`amnesia`, `signatures`).
 //!
-//! A height starts with [`Input::BeginHeight`]. It then stays idle until there is a reason for round 0:
-//! an authenticated message about the height, something to put into a block, the end of the
-//! empty-block interval, or a missed heartbeat (`heartbeats`). The driver always starts the core
-//! before it passes on any input, because the core drops some kinds of messages before its start.
+//! A height starts with [`Input::BeginHeight`]. It then stays idle until there is a reason for
+//! round 0: an authenticated message about the height, something to put into a block, the end of
+//! the empty-block interval, or a missed heartbeat (`heartbeats`). The driver always starts the
+//! core before it passes on any input, because the core drops some kinds of messages before its
+//! start.
 //!
 //! # Invariants
 //! 1. Nothing is sent before it is durable. Among the effects of one turn, all log records come
@@ -58,10 +59,10 @@
 //!     provably ended ([`PendingFrontierProofs`]).
 //!
 //! # Crash and replay
-//! After a restart, [`StartupDecision`] determines which lost blocks the node must regain first, and what
-//! its consensus log has lost. [`Driver::replay`] then takes the height to decide and the records
-//! of the log. It drops the records of other heights and epochs, and restores locks, votes and
-//! blocks from the rest. Votes are sent again, with new [`Message::copy`] numbers. Nothing of a
+//! After a restart, [`StartupDecision`] determines which lost blocks the node must regain first,
+//! and what its consensus log has lost. [`Driver::replay`] then takes the height to decide and the
+//! records of the log. It drops the records of other heights and epochs, and restores locks, votes
+//! and blocks from the rest. Votes are sent again, with new [`Message::copy`] numbers. Nothing of a
 //! sealed epoch is replayed: the lock of such an epoch is read directly from the log.
 //!
 //! # Deviations

@@ -3,9 +3,9 @@
 //! The timeouts of Tendermint's steps grow by a fixed amount with each round, up to a cap. With
 //! doubling timeouts, a chain that was halted for a while can be hours away from its next round.
 //!
-//! [`SyncTrigger`] decides when messages of later heights trigger a sync. If other nodes are two or more
-//! heights ahead, it does so at once. If they are one ahead, it first waits for a grace period,
-//! because the remaining votes of the current height are probably about to arrive.
+//! [`SyncTrigger`] decides when messages of later heights trigger a sync. If other nodes are two or
+//! more heights ahead, it does so at once. If they are one ahead, it first waits for a grace
+//! period, because the remaining votes of the current height are probably about to arrive.
 
 use std::time::Duration;
 
@@ -50,7 +50,8 @@ pub(crate) fn timeout(timing: &Timing, kind: TimerKind, round: Round) -> Duratio
     }
 }
 
-/// What the driver must do about other nodes that may be ahead. The timer is [`TimerKind::SyncDelay`].
+/// What the driver must do about other nodes that may be ahead. The timer is
+/// [`TimerKind::SyncDelay`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SyncTriggerAction {
     /// Do nothing: either no node is ahead, or the timer is already running.

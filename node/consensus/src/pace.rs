@@ -197,8 +197,8 @@ mod tests {
 
     const TRANSFER_GAS: u64 = 21_000;
 
-    /// Makes blocks for ten seconds, each of them as soon as it may be started and the one before it is decided, and
-    /// returns how many.
+    /// Makes blocks for ten seconds, each of them as soon as it may be started and the one before
+    /// it is decided, and returns how many.
     fn blocks(spacing: Duration, height: Duration) -> u32 {
         let mut pace = BlockPacer::new(&Timing::default());
         let (mut now, mut included, mut blocks) = (Duration::ZERO, 0, 0);
@@ -231,7 +231,8 @@ mod tests {
         assert_eq!(blocks(ms(1), ms(80)), 125);
     }
 
-    /// Runs a chain with a batch timeout of 250 ms and heights of 20 ms, and returns the transfers in each of its last blocks.
+    /// Runs a chain with a batch timeout of 250 ms and heights of 20 ms, and returns the transfers
+    /// in each of its last blocks.
     fn batches(per_second: u64, fixed_fee_gas_limit: Option<u64>) -> Vec<u64> {
         let ms = Duration::from_millis;
         let mut pace = BlockPacer::new(&Timing::default());

@@ -244,7 +244,8 @@ mod tests {
         };
         // (height, builder, named) -> leader
         let table = [
-            // each term begins with the validator whose turn it is, no matter who led and which one it named
+            // each term begins with the validator whose turn it is, no matter who led and which one
+            // it named
             (10, 1, Some(1), 2),
             (20, 1, None, 3),
             (30, 1, None, 4),

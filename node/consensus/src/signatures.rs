@@ -3,9 +3,9 @@
 //! A *statement* is a proposal, a prevote or a precommit. Its *position* is its epoch, height,
 //! round and kind.
 //!
-//! The [`ConsensusSigner`] and its [`SigningGuard`] are a second line of defence against double signing.
-//! Whatever the consensus core asks for, the key never signs two different statements for one
-//! position, and signs nothing new at or below the highest position at which it has signed.
+//! The [`ConsensusSigner`] and its [`SigningGuard`] are a second line of defence against double
+//! signing. Whatever the consensus core asks for, the key never signs two different statements for
+//! one position, and signs nothing new at or below the highest position at which it has signed.
 
 use std::collections::BTreeMap;
 

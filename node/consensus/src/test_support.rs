@@ -41,10 +41,10 @@ pub(crate) fn set(epoch: u64, members: &[u8]) -> ValidatorSet {
 }
 
 /// Returns a fit peer's answer to the amnesia check.
-pub(crate) fn testimony(from: PublicKey, vote: Option<SignedVote>) -> Input {
+pub(crate) fn testimony(from: PublicKey, highest_vote: Option<SignedVote>) -> Input {
     Input::HighestVoteSeen(AmnesiaAnswer {
         from,
-        highest_vote: vote,
+        highest_vote,
         head_height: Height(0),
         is_unfit: false,
     })

@@ -210,12 +210,13 @@ impl Backup {
         let password = access.password()?;
         let name = || url.to_string();
         let decrypt = |file: Vec<u8>| {
-            let (key, json) = registry_backup::decrypt(&password, &file).with_context(name)?;
+            let (authority_key, json) =
+                registry_backup::decrypt(&password, &file).with_context(name)?;
             let contents = serde_json::from_slice::<Contents>(&json).with_context(name)?;
             anyhow::Ok(RegistryBackup {
                 encrypted: file,
                 contents,
-                authority_key: key,
+                authority_key,
             })
         };
 
@@ -246,12 +247,12 @@ impl Backup {
             Err(error) => bail!("{url}: the registry's backup: {error}"),
         };
 
-        let genesis = work.join(GENESIS);
+        let genesis_file = work.join(GENESIS);
         Ok(Self {
             registry,
-            spec: listed.genesis(&genesis).with_context(name)?,
+            spec: listed.genesis(&genesis_file).with_context(name)?,
             url,
-            genesis_file: genesis,
+            genesis_file,
             blocks: BackupBlocks::Archive(listed.into()),
             listed_at: Instant::now(),
         })

@@ -39,19 +39,19 @@ pub(super) struct ChainInputs {
 impl ChainInputs {
     /// Locates the genesis and the disk that the plan takes the state from.
     pub(super) fn of(restore: &PlannedRestore<'_>) -> anyhow::Result<Self> {
-        let disk = match restore.plan.state_disk() {
+        let state_disk = match restore.plan.state_disk() {
             Some(disk) if disk.is_in_site => Some(restore.site.disk(&disk.name, restore.work_dir)?),
             Some(disk) => Some(std::path::absolute(&disk.name)?),
             None => None,
         };
 
-        let genesis = restore.survey.genesis_file(disk.as_deref())?;
-        let (genesis_head, spec) = genesis_of(&genesis)?;
+        let genesis_file = restore.survey.genesis_file(state_disk.as_deref())?;
+        let (genesis_head, spec) = genesis_of(&genesis_file)?;
         Ok(Self {
-            genesis_file: genesis,
+            genesis_file,
             genesis_head,
             spec,
-            state_disk: disk,
+            state_disk,
         })
     }
 

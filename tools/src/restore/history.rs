@@ -95,7 +95,7 @@ impl StoredHistory for OpenChainHistory {
     }
 }
 
-/// Returns the consecutive blocks of `promised_blocks` from `floor` up to the first gap. A block is proven
+/// Returns the consecutive blocks of `blocks` from `floor` up to the first gap. A block is proven
 /// by the one above it, so a node can fetch nothing below a gap.
 fn contiguous_from(floor: Height, blocks: &BlockRanges) -> BlockRanges {
     match blocks.range_containing(floor) {
@@ -252,14 +252,14 @@ impl DeferredHistory {
         let backup_url = restore.startup.plan.text(Role::Registry, "BACKUP_URL");
         let is_served_later =
             |source: &HistorySource| match archive_at(&source.location, &restore.survey) {
-                // An archive is served by this command if it starts the chain, or by the archiver if
-                // the chain goes on writing to that archive.
+                // An archive is served by this command if it starts the chain, or by the archiver
+                // if the chain goes on writing to that archive.
                 Some(archive) => {
                     restore.target.starts_chain()
                         || backup_url.is_some_and(|url| archive.is_archive_at(url))
                 }
-                // Old disks cannot be read later: the registry's pod does not mount the disks of the
-                // restore Job, and the playbooks move them away.
+                // Old disks cannot be read later: the registry's pod does not mount the disks of
+                // the restore Job, and the playbooks move them away.
                 None if matches!(restore.target, RestoreTarget::Claims(_)) => {
                     matches!(source.location, SourceLocation::Snapshot(..))
                 }

@@ -37,7 +37,7 @@ pub(super) struct RestartSigner {
     pub(super) appointment: Option<Appointment>,
 }
 
-/// A staged restart that lacks only the approvals of offline keys. The files `record` and `genesis_file`
+/// A staged restart that lacks only the approvals of offline keys. The files `record` and `genesis`
 /// stay until the restart is finished or discarded.
 #[derive(Clone, Debug, Serialize, thiserror::Error)]
 #[error(

@@ -452,7 +452,7 @@ pub(super) async fn run(
 
     // Plan.
     let plan = planning::make(&mut survey, args)?;
-    let history = HistorySources::of(&survey, &plan);
+    let history_sources = HistorySources::of(&survey, &plan);
     let mut restore = PlannedRestore {
         args,
         target,
@@ -461,7 +461,7 @@ pub(super) async fn run(
         work_dir: work_dir.path(),
         survey,
         plan,
-        history_sources: history,
+        history_sources,
     };
 
     // Show the plan, except in `up --from-snapshot`, whose output describes the running chain.

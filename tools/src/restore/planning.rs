@@ -240,8 +240,8 @@ struct CandidateTimelines {
 struct ChosenTimeline {
     /// The timeline's best readable copy.
     best_copy: Position,
-    /// The timeline's highest block that is known to have been final. It is above `best_copy` if the
-    /// end of the backup is damaged.
+    /// The timeline's highest block that is known to have been final. It is above `best_copy` if
+    /// the end of the backup is damaged.
     last_final_height: Height,
 }
 
@@ -518,7 +518,7 @@ fn check_not_restarted(
     )
 }
 
-/// Plans a restart from block `target` of the chain that ends at `best_copy`. The caller sets the epoch.
+/// Plans a restart from block `target` of the chain that ends at `best`. The caller sets the epoch.
 fn restart_from(
     survey: &mut RestoreSurvey,
     best: &Position,

@@ -41,7 +41,7 @@ impl EarlierRestart {
         })
     }
 
-    /// Returns the newest restart in a registry's store, if it continued from the block `base_height`.
+    /// Returns the newest restart in a registry's store, if it continued from the block `base`.
     ///
     /// The store is the only trace of a restart whose validators are lost, or on other machines.
     pub(super) fn of_store(stored: &StoreContents, base: &Position) -> Option<Self> {

@@ -44,9 +44,9 @@ pub(super) fn collect_preimages(
     let mut store_view = store.base()?.1;
     let mut pending = Pending::default();
     let origin = chain.spec.origin();
-    let total = origin.blocks_up_to(Height(head_height));
-    for done in 1..=total {
-        let height = Height(origin.height().0 + done);
+    let total_blocks = origin.blocks_up_to(Height(head_height));
+    for replayed_blocks in 1..=total_blocks {
+        let height = Height(origin.height().0 + replayed_blocks);
         let state = Overlay::new(&store_view, &pending.diff);
         let executed = match reexecute_block(&chain.spec, &read_block(chain, height)?, &state) {
             Ok(executed) => executed,
@@ -70,8 +70,8 @@ pub(super) fn collect_preimages(
             pending = Pending::default();
         }
         report(DumpProgress::Replaying(ReplayProgress {
-            replayed_blocks: done,
-            total_blocks: total,
+            replayed_blocks,
+            total_blocks,
         }));
     }
     Ok(preimages)

@@ -197,7 +197,8 @@ pub enum AgentEvent {
         /// `Ok` if the record has taken force, or why it does not fit this node's chain.
         outcome: Result<ActivationOutcome, RecordRejection>,
     },
-    /// A peer sent the block that [`AgentEffect::FetchBlock`](super::AgentEffect::FetchBlock) asked for.
+    /// A peer sent the block that [`AgentEffect::FetchBlock`](super::AgentEffect::FetchBlock) asked
+    /// for.
     BlockFetched {
         /// The task that requested the effect.
         task_id: u64,

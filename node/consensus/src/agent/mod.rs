@@ -152,7 +152,7 @@ impl Agent {
     pub(crate) fn step(
         &mut self,
         driver: &mut Driver,
-        pending: &mut PendingRecords,
+        pending_records: &mut PendingRecords,
         now: Now,
         input: AgentInput,
         veto_timing: VetoTiming,
@@ -167,7 +167,7 @@ impl Agent {
             task_slot: &mut self.task_slot,
             resend_schedule: &mut self.resend_schedule,
             driver,
-            pending_records: pending,
+            pending_records,
             effects: Vec::new(),
         };
 

@@ -138,9 +138,9 @@ impl Driver {
             return;
         };
         body.state = BodyState::Checking;
-        let bytes = body.bytes.clone();
+        let block_bytes = body.bytes.clone();
 
-        let Some(summary) = self.block_summaries.get_or_read(&bytes) else {
+        let Some(summary) = self.block_summaries.get_or_read(&block_bytes) else {
             return;
         };
         current.running_check = Some(RunningBlockCheck {
@@ -157,7 +157,7 @@ impl Driver {
             .map(|kind| timeout(&self.config.timing, kind, round).max(current.min_timeout));
         let round_duration =
             step_timeouts.iter().sum::<Duration>() + self.heavy_rounds.time_left(self.now);
-        let limit = if has_quorum && mutant!(BackedBlockLimited) {
+        let time_limit = if has_quorum && mutant!(BackedBlockLimited) {
             Some(Duration::from_millis(500))
         } else if has_quorum || mutant!(CheckWithoutEnd) {
             None
@@ -169,9 +169,9 @@ impl Driver {
             height: current.start.height,
             round,
             block,
-            block_bytes: bytes,
+            block_bytes,
             builder: summary.builder,
-            time_limit: limit,
+            time_limit,
         });
     }
 

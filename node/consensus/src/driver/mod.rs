@@ -593,10 +593,17 @@ impl Driver {
                 height,
                 round,
                 block,
-                block_bytes: bytes,
-                transaction_count: transactions,
-                gas_used: gas,
-            } => self.on_block_built(height, round, block, bytes, transactions, gas),
+                block_bytes,
+                transaction_count,
+                gas_used,
+            } => self.on_block_built(
+                height,
+                round,
+                block,
+                block_bytes,
+                transaction_count,
+                gas_used,
+            ),
             Input::BlockChecked {
                 height,
                 round,
@@ -817,11 +824,11 @@ impl Driver {
         };
         match current.bodies.get(&certificate.block) {
             Some(body) if body.state == BodyState::Valid => {
-                let bytes = body.bytes.clone();
+                let block_bytes = body.bytes.clone();
                 self.vote_late(&certificate);
                 self.effects.push(Effect::Commit {
                     certificate,
-                    block_bytes: bytes,
+                    block_bytes,
                 });
             }
             // The block was evicted to make room for other blocks. Fetch it from a peer by sync.

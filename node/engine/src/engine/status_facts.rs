@@ -30,7 +30,8 @@ pub struct StatusFacts {
     pub seals: BTreeMap<PublicKey, Bytes>,
     /// The highest epoch that this node has sealed. All earlier epochs are sealed too.
     pub sealed_epoch: Option<Epoch>,
-    /// Whether this node must not vote from its volume. If so, [`Self::highest_votes`] may be incomplete.
+    /// Whether this node must not vote from its volume. If so, [`Self::highest_votes`] may be
+    /// incomplete.
     pub is_unfit: bool,
     /// Whether the engine or the disk has stopped responding.
     pub is_hung: bool,

@@ -144,7 +144,8 @@ pub(super) enum Job {
         record: Arc<SignedRecord>,
         /// The encoded block that the record adopts. With `None`, the staged block is used.
         adopted_block: Option<Bytes>,
-        /// Receives the result, after the new head has been reported as [`WorkerOutput::HeadChanged`].
+        /// Receives the result, after the new head has been reported as
+        /// [`WorkerOutput::HeadChanged`].
         reply: oneshot::Sender<Result<RecordActivation, RecordRejection>>,
     },
     /// Store the draft of a recovery record on disk, with the block that it adopts.
@@ -345,20 +346,20 @@ impl Worker {
             Job::ApplyBlocks { blocks, reply } => self.apply_blocks(&blocks, reply),
             Job::AdoptState { copy, reply } => self.adopt_state(*copy, reply),
             Job::BuildState {
-                genesis_path: genesis,
+                genesis_path,
                 reply,
-            } => self.build_state(genesis, reply),
+            } => self.build_state(genesis_path, reply),
             Job::ActivateRecord {
                 record,
-                adopted_block: block,
+                adopted_block,
                 reply,
-            } => self.activate_and_publish(&record, block.as_deref(), reply),
+            } => self.activate_and_publish(&record, adopted_block.as_deref(), reply),
             Job::StageDraft {
                 ballot,
                 draft,
-                adopted_block: block,
+                adopted_block,
                 reply,
-            } => self.stage_draft(ballot, &draft, block.as_deref(), reply),
+            } => self.stage_draft(ballot, &draft, adopted_block.as_deref(), reply),
         }
     }
 

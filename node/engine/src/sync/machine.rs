@@ -44,8 +44,8 @@ pub(crate) const MIN_BACKOFF: Duration = Duration::from_millis(200);
 pub(crate) const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// A node that is this many blocks behind starts to fetch immediately.
 pub(crate) const IMMEDIATE_FETCH_LAG_BLOCKS: u64 = 8;
-/// A node that is fewer than [`IMMEDIATE_FETCH_LAG_BLOCKS`] blocks behind starts to fetch only after this long
-/// without a new block, because consensus usually delivers the missing blocks.
+/// A node that is fewer than [`IMMEDIATE_FETCH_LAG_BLOCKS`] blocks behind starts to fetch only
+/// after this long without a new block, because consensus usually delivers the missing blocks.
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_millis(500);
 /// Replaces [`STALL_TIMEOUT`] if consensus has seen messages of a later height.
 pub(crate) const HINTED_STALL_TIMEOUT: Duration = Duration::from_millis(100);
@@ -56,8 +56,8 @@ pub(crate) const PRUNED_BLOCK_TIMEOUT: Duration = Duration::from_secs(3);
 /// succeeded or has failed with every peer. An earlier attempt could find that peers serve no newer
 /// state than the node has.
 pub(crate) const STATE_SYNC_RETRY_INTERVAL: Duration = Duration::from_secs(30);
-/// Replaces [`STATE_SYNC_RETRY_INTERVAL`] after a failure if the node has no state, and so cannot execute blocks
-/// meanwhile. A peer that had no checkpoint to serve writes one when it is asked.
+/// Replaces [`STATE_SYNC_RETRY_INTERVAL`] after a failure if the node has no state, and so cannot
+/// execute blocks meanwhile. A peer that had no checkpoint to serve writes one when it is asked.
 pub(crate) const FIRST_STATE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// A new node switches to state sync once its fetched blocks hold this much gas, however few they
 /// are: 10,000 transfers, which take a second or more to execute. Downloading what blocks wrote is
@@ -271,9 +271,9 @@ impl SyncMachine {
             SyncInput::RequestFailed(id) => self.on_request_failed(now, id),
             SyncInput::BatchApplied {
                 tip,
-                has_invalid_block: refused,
+                has_invalid_block,
             } => {
-                self.on_batch_applied(now, tip.0, refused, &mut actions);
+                self.on_batch_applied(now, tip.0, has_invalid_block, &mut actions);
             }
             SyncInput::StateSyncEnded(outcome) => self.on_state_sync_ended(now, &outcome),
             SyncInput::Committed(height) => self.advance_tip(now, height.0),

@@ -3,9 +3,9 @@
 //! The *tip* is the height of this node's chain. A *range* is a run of consecutive blocks that one
 //! request asks for. To *charge* a peer is to report its fault to the network, which may ban it.
 //!
-//! [`SyncMachine`](machine::SyncMachine) is a pure state machine. Its inputs are the statuses and answers
-//! of peers, and the tip. It decides which blocks to request from which peer, which to apply, and
-//! which peers to charge. The [`runner`] performs these actions: it sends requests to
+//! [`SyncMachine`](machine::SyncMachine) is a pure state machine. Its inputs are the statuses and
+//! answers of peers, and the tip. It decides which blocks to request from which peer, which to
+//! apply, and which peers to charge. The [`runner`] performs these actions: it sends requests to
 //! [sources](Source), and applies blocks on a blocking thread. It also serves blocks to peers.
 //!
 //! ```text

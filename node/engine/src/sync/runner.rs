@@ -208,8 +208,9 @@ impl SyncHandle {
         });
     }
 
-    /// Answers a peer's request for the receipts of blocks, or declines it like [`Self::serve_blocks`].
-    /// The answer ends when it is full, or before the first block whose receipts this node lacks.
+    /// Answers a peer's request for the receipts of blocks, or declines it like
+    /// [`Self::serve_blocks`]. The answer ends when it is full, or before the first block whose
+    /// receipts this node lacks.
     pub fn serve_receipts(&self, first: Height, count: u32, reply: BlocksReply) {
         self.spawn_answer(StateSyncRequester::Other, move |source| {
             let mut answer = Vec::new();
@@ -230,13 +231,14 @@ impl SyncHandle {
         });
     }
 
-    /// Replaces the set of peers whose state sync has priority: see [`StateSyncRequester::Approved`].
+    /// Replaces the set of peers whose state sync has priority: see
+    /// [`StateSyncRequester::Approved`].
     pub fn set_approved(&self, peers: BTreeSet<PublicKey>) {
         self.approved_peers.send_replace(peers);
     }
 
-    /// Answers a peer's state sync request, or declines it like [`Self::serve_blocks`]. Approved peers
-    /// have additional capacity reserved for them.
+    /// Answers a peer's state sync request, or declines it like [`Self::serve_blocks`]. Approved
+    /// peers have additional capacity reserved for them.
     pub fn serve_snapshot(&self, peer: &PublicKey, request: Bytes, reply: BlocksReply) {
         let requester = if self.approved_peers.borrow().contains(peer) {
             StateSyncRequester::Approved

@@ -76,7 +76,7 @@ const NEW_NODE_LAG_BLOCKS: u64 = 1_000;
 const EXISTING_NODE_LAG_BLOCKS: u64 = 20_000;
 
 impl SyncMode {
-    /// Returns whether a node at height `new_tip` is far enough behind `target` to use state sync.
+    /// Returns whether a node at height `tip` is far enough behind `target` to use state sync.
     pub(super) fn prefers_state_sync(self, origin: Origin, tip: u64, target: u64) -> bool {
         let min_lag = match self {
             Self::Full => return false,

@@ -4,8 +4,8 @@
 //! The *active* replica is the one that holds the *leader key* in etcd. A failover is a restart of
 //! the registry on the same store, so two things must hold:
 //!
-//! - **There is one writer.** Every write carries the [`EtcdWriteGuard`]s of its [`ReplicaTerm`], and etcd commits
-//!   it only if they hold.
+//! - **There is one writer.** Every write carries the [`EtcdWriteGuard`]s of its [`ReplicaTerm`],
+//!   and etcd commits it only if they hold.
 //! - **The store is the newest.** The registry's *lease*, which names the newest ballot, normally
 //!   proves that. But this lease is in etcd too, so a restored snapshot of etcd would vouch for
 //!   itself. Each replica therefore keeps a [`Witness`] outside etcd: its own record of what it

@@ -429,8 +429,8 @@ impl Fleet {
         managed.running_instance().cloned()
     }
 
-    /// Works like [`Self::mark_stopping`], for a node that is to run again. It also stores the order, so
-    /// that a later registry process does not mistake the exit for a deliberate stop.
+    /// Works like [`Self::mark_stopping`], for a node that is to run again. It also stores the
+    /// order, so that a later registry process does not mistake the exit for a deliberate stop.
     pub(crate) fn order_stop(&mut self, label: &NodeId, out: &mut TurnOutput) -> Option<Instance> {
         let instance = self.mark_stopping(label)?;
 

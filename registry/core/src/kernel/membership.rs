@@ -293,9 +293,7 @@ impl Membership {
     ) {
         let Some(chain) = &mut self.chain else { return };
         let Some(TrackedProposal {
-            signed,
-            old_set: old,
-            ..
+            signed, old_set, ..
         }) = chain.proposal(epoch)
         else {
             return;
@@ -304,7 +302,7 @@ impl Membership {
         let new_approvals =
             chain
                 .authorities()
-                .new_approvals(&chain.document.chain(), old, signed, offered);
+                .new_approvals(&chain.document.chain(), old_set, signed, offered);
         if new_approvals.is_empty() {
             return;
         }

@@ -167,14 +167,9 @@ impl RegisteredNodes {
         self.labels_by_key
             .insert(record.public_key, record.label.clone());
         let Some(node) = self.nodes.get_mut(&record.label) else {
-            let live = VolatileNodeState::new(&record, registered_at);
-            self.nodes.insert(
-                record.label.clone(),
-                Node {
-                    record,
-                    volatile: live,
-                },
-            );
+            let volatile = VolatileNodeState::new(&record, registered_at);
+            self.nodes
+                .insert(record.label.clone(), Node { record, volatile });
             return;
         };
 
@@ -210,7 +205,7 @@ impl RegisteredNodes {
     }
 
     /// Checks a signed request against replay and against the key's rate limit. The request's
-    /// `highest_request_counter` must be above the last one of the same key and incarnation.
+    /// `counter` must be above the last one of the same key and incarnation.
     ///
     /// # Errors
     /// [`CallRefusal::Replay`] or [`CallRefusal::TooMany`].
@@ -308,24 +303,24 @@ impl RegisteredNodes {
         out: &mut TurnOutput,
     ) {
         let now = out.at.now;
-        let Some(Node { volatile: live, .. }) = self.nodes.get_mut(label) else {
+        let Some(Node { volatile, .. }) = self.nodes.get_mut(label) else {
             return;
         };
 
         // Drop the directive if no stream is open, because it would be out of date on delivery.
         // Drop it too if the queue is full, so that it displaces no other directive.
-        if live.stream_number == 0 || live.queued_directives.len() >= MAX_DIRECTIVES {
+        if volatile.stream_number == 0 || volatile.queued_directives.len() >= MAX_DIRECTIVES {
             return;
         }
-        if live
+        if volatile
             .last_history_directive_at
             .is_some_and(|queued_at| now < queued_at + interval)
         {
             return;
         }
 
-        live.last_history_directive_at = Some(now);
-        live.queued_directives.push_back(directive);
+        volatile.last_history_directive_at = Some(now);
+        volatile.queued_directives.push_back(directive);
         out.push(Effect::NotifyStreams);
     }
 
@@ -351,13 +346,13 @@ impl RegisteredNodes {
         is_caught_up: bool,
         mut disk_context: DiskContext,
     ) {
-        let Some(Node { volatile: live, .. }) = self.nodes.get_mut(&heartbeat.node_id) else {
+        let Some(Node { volatile, .. }) = self.nodes.get_mut(&heartbeat.node_id) else {
             return;
         };
-        live.last_seen_at = Some(at.now);
-        live.last_seen_wall_ms = at.wall_ms;
-        live.last_reported_head = heartbeat.height;
-        live.caught_up_since = is_caught_up.then(|| live.caught_up_since.unwrap_or(at.now));
+        volatile.last_seen_at = Some(at.now);
+        volatile.last_seen_wall_ms = at.wall_ms;
+        volatile.last_reported_head = heartbeat.height;
+        volatile.caught_up_since = is_caught_up.then(|| volatile.caught_up_since.unwrap_or(at.now));
 
         // If this is the first heartbeat of a process, any recorded hang was that of an earlier
         // process.
@@ -365,30 +360,36 @@ impl RegisteredNodes {
             .unfit
             .as_ref()
             .is_some_and(|reason| reason.code == HUNG);
-        let ongoing_hang_since = live.hung_since.filter(|_| live.last_heartbeat.is_some());
-        live.hung_since = is_hung.then_some(ongoing_hang_since.unwrap_or(at.now));
+        let ongoing_hang_since = volatile
+            .hung_since
+            .filter(|_| volatile.last_heartbeat.is_some());
+        volatile.hung_since = is_hung.then_some(ongoing_hang_since.unwrap_or(at.now));
 
         // Keep the previous disk figures if the heartbeat has none. A node of release 0.5 reports
         // no resources in its first second, and that must not clear the alert about its disk.
         if let Some(resources) = heartbeat.resources
             && resources.disk_total_bytes > 0
         {
-            live.free_bytes = Some(resources.disk_free_bytes);
-            live.disk_id = Some(resources.disk_id).filter(|id| *id != 0);
+            volatile.free_bytes = Some(resources.disk_free_bytes);
+            volatile.disk_id = Some(resources.disk_id).filter(|id| *id != 0);
         }
 
         // The disk forecast skips the time between two heartbeats if the node was fetching data in
         // bulk at either of them.
-        let previous_heartbeat = live.last_heartbeat.as_ref().map(|(_, previous)| previous);
-        let was_fetching = live.is_fetching;
-        live.is_fetching = disk::is_fetching(previous_heartbeat, &heartbeat);
+        let previous_heartbeat = volatile
+            .last_heartbeat
+            .as_ref()
+            .map(|(_, previous)| previous);
+        let was_fetching = volatile.is_fetching;
+        volatile.is_fetching = disk::is_fetching(previous_heartbeat, &heartbeat);
         if let Some(resources) = heartbeat.resources {
-            disk_context.is_fetching |= was_fetching || live.is_fetching;
-            live.disk_trend
+            disk_context.is_fetching |= was_fetching || volatile.is_fetching;
+            volatile
+                .disk_trend
                 .add(at.now, heartbeat.incarnation, resources, disk_context);
         }
 
-        live.last_heartbeat = Some((at.now, heartbeat));
+        volatile.last_heartbeat = Some((at.now, heartbeat));
     }
 
     /// Drops the reports of an instance that exited: they say nothing about its next process.
@@ -399,15 +400,15 @@ impl RegisteredNodes {
         else {
             return;
         };
-        let Some(Node { volatile: live, .. }) = self.by_key_mut(&key) else {
+        let Some(Node { volatile, .. }) = self.by_key_mut(&key) else {
             return;
         };
 
-        live.earlier_process_has_called |= live.last_seen_at.is_some();
-        live.last_seen_at = None;
-        live.stream_number = 0;
-        live.last_heartbeat = None;
-        live.caught_up_since = None;
+        volatile.earlier_process_has_called |= volatile.last_seen_at.is_some();
+        volatile.last_seen_at = None;
+        volatile.stream_number = 0;
+        volatile.last_heartbeat = None;
+        volatile.caught_up_since = None;
     }
 
     /// Counts a signed refusal of a second process with this key. Returns whether the rate limit
@@ -433,10 +434,10 @@ impl RegisteredNodes {
 
     /// Asks every connected node for a heartbeat, unless such a request is queued already.
     pub(crate) fn probe(&mut self, out: &mut TurnOutput) {
-        for Node { volatile: live, .. } in self.nodes.values_mut() {
-            let is_connected = live.stream_number != 0;
-            if is_connected && !live.queued_directives.contains(&Directive::Probe) {
-                live.queued_directives.push_back(Directive::Probe);
+        for Node { volatile, .. } in self.nodes.values_mut() {
+            let is_connected = volatile.stream_number != 0;
+            if is_connected && !volatile.queued_directives.contains(&Directive::Probe) {
+                volatile.queued_directives.push_back(Directive::Probe);
             }
         }
         out.push(Effect::NotifyStreams);

@@ -1,5 +1,6 @@
-//! The planner: pure functions from the [`DesiredCluster`] and the [`ObservedCluster`] state to actions and
-//! reasons for waiting. `crate::planning` calls them together with the rules of the features.
+//! The planner: pure functions from the [`DesiredCluster`] and the [`ObservedCluster`] state to
+//! actions and reasons for waiting. `crate::planning` calls them together with the rules of the
+//! features.
 //!
 //! An *instance* is the process, container or pod in which the runtime runs a node. A *candidate*
 //! is a node without a seat that may get one. A seat is *outgoing* if its validator has failed or
@@ -279,10 +280,8 @@ pub(crate) fn outgoing_seats(observed: &ObservedCluster) -> Vec<&Seat> {
         let is_leaving = !has_failed(seat);
         let (votes_despite_failure, failed_since) = match seat.condition {
             ValidatorCondition::Failed {
-                is_voting: votes,
-                since,
-                ..
-            } => (votes, since),
+                is_voting, since, ..
+            } => (is_voting, since),
             _ => (false, Now::ZERO),
         };
         (is_leaving, votes_despite_failure, failed_since, seat.number)

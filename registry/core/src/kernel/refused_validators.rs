@@ -44,7 +44,8 @@ struct RefusedKey {
 /// The present and former validators whose calls were refused.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RefusedValidators {
-    /// Bounded by the keys that have had a seat: the callers of [`Self::note_refused`] pass no others.
+    /// Bounded by the keys that have had a seat: the callers of [`Self::note_refused`] pass no
+    /// others.
     keys: BTreeMap<PublicKey, RefusedKey>,
 }
 

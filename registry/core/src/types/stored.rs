@@ -1,7 +1,7 @@
 //! The contents of the store, and the writes that change them.
 //!
-//! [`StoreContents::write`] defines the meaning of each [`StoreWrite`]. The simulator uses that method as its
-//! store, and a test checks that the real store behaves in the same way.
+//! [`StoreContents::write`] defines the meaning of each [`StoreWrite`]. The simulator uses that
+//! method as its store, and a test checks that the real store behaves in the same way.
 
 use std::collections::BTreeMap;
 

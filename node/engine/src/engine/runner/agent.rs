@@ -67,10 +67,7 @@ impl Runner {
             .validator
             .pending_changes(elapsed_since(self.started_at))
             .into_iter()
-            .map(|(signed, fault)| PendingRecordStatus {
-                signed,
-                seat_fault: fault,
-            })
+            .map(|(signed, seat_fault)| PendingRecordStatus { signed, seat_fault })
             .collect();
 
         self.status.send_if_modified(|status| {

@@ -190,13 +190,13 @@ impl<'a> BudgetedTxSource<'a> {
         limit: &'a BuildLimit<'a>,
         budget: Duration,
         max_budget: Duration,
-        on_closed: &'a dyn Fn(&Block, usize),
+        on_block_closed: &'a dyn Fn(&Block, usize),
     ) -> Self {
         let now = Instant::now();
         Self {
             candidates,
             limit,
-            on_block_closed: on_closed,
+            on_block_closed,
             budget,
             is_budget_fair: budget >= max_budget / FAIR_BUDGET_DIVISOR,
             transaction_started_at: now,

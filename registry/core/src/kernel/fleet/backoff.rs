@@ -17,8 +17,8 @@ pub const LEARNER_BACKOFF_FIRST: Duration = Duration::from_secs(2);
 pub const LEARNER_BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// A node that was healthy for this long begins with the first back-off again.
 pub const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(30);
-/// Number of crashes within [`CRASH_LOOP_WINDOW`] that make a crash loop. A validator in a crash loop is
-/// replaced.
+/// Number of crashes within [`CRASH_LOOP_WINDOW`] that make a crash loop. A validator in a crash
+/// loop is replaced.
 pub const CRASH_LOOP_THRESHOLD: usize = 3;
 /// Time within which [`CRASH_LOOP_THRESHOLD`] crashes make a crash loop.
 pub const CRASH_LOOP_WINDOW: Duration = Duration::from_secs(60);

@@ -162,10 +162,9 @@ impl ManagedNode {
 
             // A retry moves the time of the exit forward, so that a validator again has the full
             // timeout to start before it is declared failed.
-            (Exited(end), InstanceTransition::Retry(at)) => Exited(InstanceEnd {
-                observed_at: at,
-                ..end
-            }),
+            (Exited(end), InstanceTransition::Retry(observed_at)) => {
+                Exited(InstanceEnd { observed_at, ..end })
+            }
 
             // Only an instance of another tool can be absent: the registry recreates its own.
             (Pending, InstanceTransition::Listed(false)) if is_created_by_other_tool => {

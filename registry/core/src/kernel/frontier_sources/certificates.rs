@@ -58,13 +58,13 @@ pub(crate) struct EpochCertificates {
 impl EpochCertificates {
     pub(crate) fn restored(
         highest: Option<HighestCertificate>,
-        ends: BTreeMap<Epoch, EpochEnd>,
+        epoch_ends: BTreeMap<Epoch, EpochEnd>,
     ) -> Self {
         Self {
             highest,
             is_highest_stored: true,
             next_write_at: Now::ZERO,
-            epoch_ends: ends,
+            epoch_ends,
             unconfirmed_ends: BTreeMap::new(),
             examined_up_to: Epoch(0),
             contradictions: BTreeMap::new(),

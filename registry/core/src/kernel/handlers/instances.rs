@@ -119,8 +119,8 @@ impl InstanceHandler<'_> {
 
         // A node that has run must return to the machine with its data, so it needs no zones.
         let last_instance = record.instance.as_ref();
-        let home = last_instance.and_then(|instance| instance.machine.clone());
-        let zones = if home.is_some() {
+        let home_machine = last_instance.and_then(|instance| instance.machine.clone());
+        let zones = if home_machine.is_some() {
             Vec::new()
         } else {
             snapshot::zones_for_first_start(self.state, label, self.out.at.now)
@@ -135,7 +135,7 @@ impl InstanceHandler<'_> {
             observer: record.observer,
             archive: record.archive,
             zones,
-            home_machine: home,
+            home_machine,
             reserved_zone: cordon.map(|cordon| cordon.zone.clone()),
             release: record.release.clone(),
         };

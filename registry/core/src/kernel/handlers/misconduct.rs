@@ -173,11 +173,11 @@ pub(crate) fn note_swap(state: &mut KernelState, change: &SeatChange, out: &mut 
         successor: successor.public_key,
         at_ms: out.at.wall_ms,
     };
-    let until = out.at.now + SWAP_INTERVAL;
+    let next_swap_allowed_at = out.at.now + SWAP_INTERVAL;
     state.conduct.record_swap(
         LastSwap {
             swap,
-            next_swap_allowed_at: until,
+            next_swap_allowed_at,
         },
         out,
     );

@@ -76,8 +76,8 @@ pub(crate) struct RegistrationCaller {
 
 /// Decides on a registration, without changing the state.
 ///
-/// The request's signature must be valid, and [`conflict_with_other_process`] must have found no other process
-/// with the same key.
+/// The request's signature must be valid, and [`conflict_with_other_process`] must have found no
+/// other process with the same key.
 ///
 /// # Errors
 /// See [`CallRefusal`].

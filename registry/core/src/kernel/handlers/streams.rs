@@ -75,9 +75,9 @@ pub struct SentDirectives {
 
 impl SentDirectives {
     /// Returns the state of a new stream to a node whose last accepted directive had this number.
-    pub fn after(number: u64) -> Self {
+    pub fn after(last_directive_number: u64) -> Self {
         Self {
-            last_directive_number: number,
+            last_directive_number,
             ..Self::default()
         }
     }
@@ -172,7 +172,7 @@ pub(crate) struct ControlStreamHandler<'a> {
 }
 
 impl ControlStreamHandler<'_> {
-    /// Opens a stream with this `last_directive_number` for the node that signed the request, and ends the node's
+    /// Opens a stream with this `number` for the node that signed the request, and ends the node's
     /// older stream. `last_accepted` is the number of the last directive that the node accepted.
     pub(crate) fn open(
         &mut self,

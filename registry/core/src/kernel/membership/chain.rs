@@ -352,8 +352,8 @@ impl TrackedChain {
             .nth(1)
             .map(|(_, (next_change, _))| next_change);
 
-        // While a recovery's record is pending, `carriable_records` returns nothing. The proposal then stays
-        // open until that record is in force and determines the outcome.
+        // While a recovery's record is pending, `carriable_records` returns nothing. The proposal
+        // then stays open until that record is in force and determines the outcome.
         let is_recovery_pending = self
             .pending
             .as_ref()

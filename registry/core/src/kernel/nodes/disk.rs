@@ -147,7 +147,7 @@ impl DiskTrend {
 
         // A second forecast leaves out what other programs write to a shared disk.
         let filled_by_nodes_in = self.growth.and_then(|growth| {
-            let disk = match context.neighbour_bytes_per_day {
+            let disk_bytes_per_day = match context.neighbour_bytes_per_day {
                 Some(neighbours) => neighbours
                     .saturating_add(growth.data_bytes_per_day)
                     .min(growth.disk_bytes_per_day),
@@ -157,7 +157,7 @@ impl DiskTrend {
                 resources,
                 context.data_limit_bytes,
                 DiskGrowth {
-                    disk_bytes_per_day: disk,
+                    disk_bytes_per_day,
                     ..growth
                 },
             )
@@ -273,8 +273,8 @@ pub(crate) fn is_fetching(previous: Option<&Heartbeat>, heartbeat: &Heartbeat) -
     heartbeat.syncing || is_in_state_sync || has_backfilled
 }
 
-/// Returns the free and the total bytes for a node's data: those of its disk, capped by the `data_limit_bytes`
-/// from the settings.
+/// Returns the free and the total bytes for a node's data: those of its disk, capped by the
+/// `limit` from the settings.
 pub(crate) fn free_and_total_bytes(resources: &Resources, limit: Option<u64>) -> (u64, u64) {
     let free = resources.disk_free_bytes;
     let total = resources.disk_total_bytes;

@@ -26,11 +26,11 @@ pub struct AdmissionTokens {
 impl AdmissionTokens {
     pub(crate) fn restored(
         join_token: Option<TokenId>,
-        issued: BTreeMap<TokenId, ValidatorToken>,
+        validator_tokens: BTreeMap<TokenId, ValidatorToken>,
     ) -> Self {
         Self {
             join_token,
-            validator_tokens: issued,
+            validator_tokens,
         }
     }
 

@@ -72,7 +72,7 @@ pub(crate) fn observe_seat(
         .max(reached_by_peer_at)
         .is_some_and(|at| state.rules.is_recent(at, now));
 
-    let silence = state.conduct.silences().get(&member.public_key).cloned();
+    let lost_votes = state.conduct.silences().get(&member.public_key).cloned();
     let is_syncing = verdict.is_some_and(|verdict| verdict.state == NodeState::Syncing);
     let reports_voting = node
         .and_then(|node| node.volatile.last_heartbeat.as_ref())
@@ -88,8 +88,8 @@ pub(crate) fn observe_seat(
         is_leader: node.is_some_and(|node| state.conduct.leader() == Some(&node.record.label)),
         last_seen_at: last_seen,
         has_recent_report: is_report_recent,
-        is_catching_up: silence.is_none() && is_syncing && reports_voting,
-        lost_votes: silence,
+        is_catching_up: lost_votes.is_none() && is_syncing && reports_voting,
+        lost_votes,
         is_instance_running: managed.map(ManagedNode::is_running),
         instance: managed.map(|managed| managed.record.label.clone()),
         member: member.clone(),

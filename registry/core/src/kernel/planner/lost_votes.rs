@@ -188,8 +188,8 @@ impl ObservedCluster {
     }
 }
 
-/// Returns when a validator's votes will have been missing for [`LOST_VOTES_TIMEOUT`]. They had already
-/// been missing for [`SILENT_AFTER`] when the registry learned of it at `silent_since`.
+/// Returns when a validator's votes will have been missing for [`LOST_VOTES_TIMEOUT`]. They had
+/// already been missing for [`SILENT_AFTER`] when the registry learned of it at `silent_since`.
 fn replacement_time(silent_since: Now) -> Now {
     silent_since + (LOST_VOTES_TIMEOUT - SILENT_AFTER)
 }

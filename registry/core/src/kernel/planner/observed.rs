@@ -69,10 +69,7 @@ impl ValidatorCondition {
         match self {
             Self::Live => true,
             Self::Waiting { .. } => false,
-            Self::Failed {
-                is_voting: votes, ..
-            }
-            | Self::Leaving { is_voting: votes } => *votes,
+            Self::Failed { is_voting, .. } | Self::Leaving { is_voting } => *is_voting,
         }
     }
 }

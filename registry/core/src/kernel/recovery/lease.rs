@@ -76,10 +76,10 @@ impl Recovery {
     fn store_knows(&self, ballot: &Ballot) -> bool {
         let DurableRecoveryState {
             starts,
-            ballot_state: ledger,
+            ballot_state,
             ..
         } = &self.durable;
-        starts.contains(&ballot.start) && (ballot.attempt == 0 || ledger.knows(ballot))
+        starts.contains(&ballot.start) && (ballot.attempt == 0 || ballot_state.knows(ballot))
     }
 
     /// Returns a reason to wait if the lease names a ballot that this store does not know. There is

@@ -426,8 +426,8 @@ fn staging_progress(
         _ => min_survivors(set),
     };
 
-    // Both earlier sets need enough acknowledgements, but `StagingProgress` holds the counts of only one.
-    // Use the set in force as long as it falls short, and then the old set.
+    // Both earlier sets need enough acknowledgements, but `StagingProgress` holds the counts of
+    // only one. Use the set in force as long as it falls short, and then the old set.
     let earlier_set = if count_staged(set_in_force.members()) < needed_from(set_in_force) {
         set_in_force
     } else {
