@@ -75,7 +75,7 @@ impl Mandate {
     }
 
     /// Returns the lowest generation that the node may obey: that of this mandate, or 0 once its
-    /// appointment [has lapsed](Unanchored::has_lapsed).
+    /// appointment [has lapsed](UnanchoredAppointment::has_lapsed).
     pub fn lowest_obeyed_generation(
         &self,
         validators: &ValidatorSet,

@@ -254,7 +254,7 @@ impl Ownership {
     }
 
     /// Returns the ownership for a next epoch with the same members, in which every occupied seat
-    /// is [`Tenure::RelayCandidate`].
+    /// is [`Tenure::Held`].
     #[must_use]
     pub fn for_next_epoch(&self) -> Self {
         let mut next = self.clone();

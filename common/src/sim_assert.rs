@@ -1,6 +1,6 @@
 //! Assertions that only the simulator checks.
 //!
-//! A pure core states with [`sim_assert!`](crate::sim_assert) what it relies on. In the product the
+//! A pure core states with [`sim_assert!`](crate::sim_assert!) what it relies on. In the product the
 //! condition is never evaluated: an assertion that is wrong on one validator would be wrong on all
 //! of them, and stop the chain. Nothing here panics in the simulator either. The simulator collects
 //! the failure, and reports it like a broken invariant, with the seed that replays it.

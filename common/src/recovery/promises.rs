@@ -110,7 +110,7 @@ impl Promises {
     }
 
     /// Returns the promises that still bind the node, without those made under an appointment that
-    /// [has lapsed](Unanchored::has_lapsed). Seals and staged drafts never lapse.
+    /// [has lapsed](UnanchoredAppointment::has_lapsed). Seals and staged drafts never lapse.
     #[must_use]
     pub fn still_binding(self, validators: &ValidatorSet, certified_epoch: Option<Epoch>) -> Self {
         let Some((appointment, (earlier_start, earlier_generation))) = self.provisional else {

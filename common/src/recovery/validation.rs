@@ -17,9 +17,9 @@
 //! The record of a [restart](super::restart) has no statements and is not staged. It has its own
 //! rules instead of 4 and 5.
 //!
-//! A breach of rule 6 is reported only if all other rules hold. A record that contradicts this
-//! chain ends the process ([`Conflict`]), and a stolen authority key alone must not be able to
-//! cause that.
+//! A record that contradicts this chain ([`Conflict`]) is reported only if all other rules hold. It
+//! ends the process, and a stolen authority key alone must not be able to cause that. A base that
+//! the chain has not reached is reported earlier, which does not show that the record is valid.
 //!
 //! Nothing here changes a chain. The caller makes the result durable, in the right order.
 

@@ -179,8 +179,8 @@ impl Tip {
     }
 
     /// Returns whether the chain up to this tip may have passed through `other`, judging by the
-    /// epochs alone: the epoch of `other` must be one of this chain's. An epoch whose validator set
-    /// this tip does not hold, for example because it is too old, is assumed to match.
+    /// epochs alone: the epoch of `other` must be one of this chain's. An earlier epoch is
+    /// assumed to match if this tip does not hold its validator set, as happens with old ones.
     pub(super) fn may_descend_from(&self, other: &Self) -> bool {
         let other_set = &other.head.validators;
         let has_reached_epoch = self.head.validators.epoch() >= other_set.epoch();

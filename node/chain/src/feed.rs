@@ -5,7 +5,7 @@
 //! record with the [`BlockResults`] of its blocks.
 //!
 //! The stream opens with all earlier blocks that begin epochs, so that a
-//! [`History`](crate::History) can verify it from the genesis.
+//! [`History`](crate::HistoryVerifier) can verify it from the genesis.
 
 use std::{
     collections::VecDeque,

@@ -383,7 +383,7 @@ impl Layers {
 
         let base = Arc::clone(stack.base());
         drop(stack);
-        base.possible_places(hash)
+        base.possible_positions(hash)
     }
 
     /// Returns the height of the block with this hash.

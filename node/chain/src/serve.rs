@@ -1,4 +1,4 @@
-//! Serves [state sync](crate::StateCopy) to other nodes, called *joiners* here.
+//! Serves [state sync](crate::StateSyncDownload) to other nodes, called *joiners* here.
 //!
 //! A joiner downloads the state of a checkpoint, whose block is its *target block*. Each checkpoint
 //! leaves a read-only *view* of the store anyway, so serving it costs nothing but reads. However,

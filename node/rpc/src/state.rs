@@ -183,7 +183,7 @@ impl Rpc {
     }
 
     /// Returns the heights and indexes at which a final transaction may be, without reading a block.
-    pub(super) fn possible_places(&self, hash: &B256) -> Result<Vec<(Height, usize)>, RpcError> {
+    pub(super) fn possible_positions(&self, hash: &B256) -> Result<Vec<(Height, usize)>, RpcError> {
         let mut places = self
             .chain()
             .indexes()

@@ -59,7 +59,7 @@ fn lookup_us(store: &StateStore, first: u64, is_there: bool) -> f64 {
     let (_, base) = store.base().unwrap();
     let started = Instant::now();
     for n in first..first + LOOKUPS {
-        let found = black_box(base.possible_places(&hash(n)).unwrap());
+        let found = black_box(base.possible_positions(&hash(n)).unwrap());
         assert_eq!(found.first().copied(), is_there.then_some((n, 0)));
     }
     started.elapsed().as_secs_f64() * 1e6 / LOOKUPS as f64

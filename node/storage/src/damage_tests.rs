@@ -181,7 +181,7 @@ fn read_store(store: &StateStore) -> Result<Vec<String>, Box<dyn std::error::Err
         seen.push(format!("{:?}", base.code(hash)?));
     }
     for hash in [B256::ZERO, SHORTENED] {
-        seen.push(format!("{:?}", base.possible_places(&hash)?));
+        seen.push(format!("{:?}", base.possible_positions(&hash)?));
     }
     Ok(seen)
 }

@@ -292,7 +292,7 @@ impl OperatorHandler<'_> {
         let kernel = &self.cluster.kernel;
 
         // A registry with a restored or adopted store must be able to start the validators, because
-        // its takeover needs their answers. So of all fences only a lapsed lease applies to it.
+        // its takeover needs their answers. So only a lapsed lease or a shutdown stops it.
         let fence = if kernel.provenance.is_unconfirmed() {
             kernel.lease_fence(now)
         } else {

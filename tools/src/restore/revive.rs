@@ -153,7 +153,7 @@ pub(super) fn stage_registry(
     )
 }
 
-/// A takeover or forced recovery that the operator has consented to. The restored registry waits
+/// A takeover or forced recovery that the operator has consented to. The registry waits
 /// for this decision before it continues the chain.
 pub(super) struct RecoveryDecision {
     /// `true` for a forced recovery, and `false` for a takeover.

@@ -31,7 +31,7 @@ pub enum AgentEffect {
         judgement: GossipJudgement,
     },
     /// Durably store a draft and the block that it adopts. The result comes back as
-    /// [`Notice::StagingFinished`](super::Notice::StagingFinished).
+    /// [`Notice::StagingFinished`](super::AgentEvent::StagingFinished).
     StageDraft {
         /// Identifies the task in the result.
         task_id: u64,
@@ -41,11 +41,11 @@ pub enum AgentEffect {
         draft: Arc<EpochRecord>,
         /// The adopted block, if this node has it.
         adopted_block: Option<Bytes>,
-        /// The time until the task [times out](super::DirectiveError::Late).
+        /// The time until the task [times out](super::DirectiveError::TimedOut).
         time_left: Duration,
     },
     /// Put a recovery record into force. The result comes back as
-    /// [`Notice::ActivationFinished`](super::Notice::ActivationFinished).
+    /// [`Notice::ActivationFinished`](super::AgentEvent::ActivationFinished).
     ActivateRecord {
         /// Identifies the task in the result.
         task_id: u64,
@@ -53,13 +53,13 @@ pub enum AgentEffect {
         record: Arc<SignedRecord>,
         /// The adopted block, if this node has it.
         adopted_block: Option<Bytes>,
-        /// The time until the task [times out](super::DirectiveError::Late).
+        /// The time until the task [times out](super::DirectiveError::TimedOut).
         time_left: Duration,
     },
     /// Ask peers for an adopted block that is not in the chain yet. A peer has the block if it is
     /// locked on it or has staged it. The result comes back as
-    /// [`Notice::BlockFetched`](super::Notice::BlockFetched) or
-    /// [`Notice::TaskFailed`](super::Notice::TaskFailed).
+    /// [`Notice::BlockFetched`](super::AgentEvent::BlockFetched) or
+    /// [`Notice::TaskFailed`](super::AgentEvent::TaskFailed).
     FetchBlock {
         /// Identifies the task in the result.
         task_id: u64,
@@ -67,7 +67,7 @@ pub enum AgentEffect {
         block_hash: Hash,
         /// The peers that should have the block. They are asked first.
         holders: Vec<PublicKey>,
-        /// The time until the task [times out](super::DirectiveError::Late).
+        /// The time until the task [times out](super::DirectiveError::TimedOut).
         time_left: Duration,
     },
     /// Send a record to all peers.

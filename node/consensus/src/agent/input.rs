@@ -214,7 +214,7 @@ pub enum AgentEvent {
         error: DirectiveError,
     },
     /// The chain has a new head, or another epoch is in force at its head. This matters only while
-    /// a record is [pending](crate::Validator::pending).
+    /// a record is [pending](crate::Validator::newest_pending_record).
     HeadChanged,
     /// A peer connected, and may lack a record.
     PeerConnected,

@@ -71,7 +71,7 @@ use crate::{
     driver::Driver, effect::Effect, input::Now, pending::PendingRecords, seats::SeatRules,
 };
 
-/// What the agent needs in addition to the driver's [`Config`](crate::Config).
+/// What the agent needs in addition to the driver's [`Config`](crate::ConsensusConfig).
 #[derive(Clone, Debug)]
 pub struct AgentConfig {
     /// This node's key. It signs statements, acknowledgements and approvals, even where the driver

@@ -20,7 +20,7 @@
 //! | [`heights`] | entering a height, replaying its log, and starting its first round |
 //! | [`admission`] | whether a message is authentic and worth forwarding |
 //! | [`messages`] | what an admitted message does |
-//! | [`awaits_block_for`] | building and proposing this node's blocks |
+//! | [`building`] | building and proposing this node's blocks |
 //! | [`checks`] | executing the blocks that others propose |
 //! | [`distances`] | timeouts and the choice of the next leader, from network latencies |
 //! | [`suspicion`] | the shorter timeout for a leader whose connection has closed |
@@ -315,7 +315,7 @@ impl Driver {
         }
     }
 
-    /// Restores what the log is known to have lost, as [`Startup`](crate::Startup) determined it.
+    /// Restores what the log is known to have lost, as [`Startup`](crate::StartupDecision) determined it.
     /// Must be called before [`Self::replay`].
     pub fn restore_amnesia(&mut self, amnesia: Amnesia) {
         self.persisted_amnesia = amnesia;

@@ -2,7 +2,7 @@
 //!
 //! A transaction is *heavy* if it is too slow for an ordinary block, and then gets a block of its
 //! own. If it is too slow for that block too, it is *set aside*: removed from the txpool, and
-//! refused from then on. See docs/decisions/0065-heavy-blocks.md.
+//! refused for as long as the txpool remembers it. See docs/decisions/0065-heavy-blocks.md.
 //!
 //! Like a preview, a notice is unsigned and never relayed, so its author is the peer that delivered
 //! it.

@@ -568,7 +568,7 @@ impl Engine {
     }
 
     /// Adds approvals to a planned record that is not yet in a block. Ignores invalid approvals and
-    /// unknown records. Returns `false` only if the inbox is full.
+    /// unknown records. Returns `false` only if the inbox is full or the engine has stopped.
     ///
     /// Anybody may send approvals, so they are verified on the caller's thread. Only valid new ones
     /// reach the inbox, where a flood would delay votes.

@@ -175,7 +175,7 @@ pub(crate) fn receipt_at_hand(
     rpc: &RpcCall,
     hash: &B256,
 ) -> Result<Option<AnswerBuffer>, RpcError> {
-    let look_up = || Ok(Some(rpc.possible_places(hash)?).filter(|places| !places.is_empty()));
+    let look_up = || Ok(Some(rpc.possible_positions(hash)?).filter(|places| !places.is_empty()));
     let Some(places) = rpc.unless_indexing(hash, look_up)? else {
         return rpc.json(&Value::Null).map(Some);
     };

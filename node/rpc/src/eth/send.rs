@@ -246,7 +246,7 @@ pub(crate) async fn accept_and_wait(rpc: &RpcCall, params: &Params<'_>) -> Answe
     let mut heads = rpc.chain().subscribe();
     let hash = accept(rpc, raw).await?;
     loop {
-        if !rpc.possible_places(&hash)?.is_empty() {
+        if !rpc.possible_positions(&hash)?.is_empty() {
             let receipt = move |rpc: &RpcCall| {
                 let found = rpc.final_transaction(&hash)?;
                 found

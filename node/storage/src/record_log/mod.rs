@@ -256,7 +256,7 @@ impl RecordLog {
     /// position.
     ///
     /// # Errors
-    /// [`LogError::OverlaySize`] leaves the log as it was; every other error is final.
+    /// [`LogError::Size`] leaves the log as it was; every other error is final.
     pub fn append(&mut self, parts: &[&[u8]]) -> Result<u64, LogError> {
         let position = self.append_buffered(parts)?;
         self.write()?;

@@ -121,7 +121,7 @@ impl Base {
     ///
     /// # Errors
     /// When the store fails.
-    pub fn possible_places(&self, hash: &B256) -> Result<Vec<TxPosition>, StoreError> {
+    pub fn possible_positions(&self, hash: &B256) -> Result<Vec<TxPosition>, StoreError> {
         let whole = self.transactions.get(&hash.0).map_err(|e| self.failed(e))?;
         match (whole, &self.short_transactions) {
             (Some(place), _) => Ok(vec![place.value()]),

@@ -135,8 +135,8 @@ fn a_store_of_the_version_before_keeps_its_state_and_its_indexes() {
     store.add_index(&older).unwrap();
     let (found, base) = store.base().unwrap();
     assert_eq!((found, read(&base).unwrap()), (Some(checkpoint(1)), 20));
-    assert_eq!(base.possible_places(&old).unwrap(), [(1, 7)]);
-    assert_eq!(base.possible_places(&new).unwrap(), [(0, 3)]);
+    assert_eq!(base.possible_positions(&old).unwrap(), [(1, 7)]);
+    assert_eq!(base.possible_positions(&new).unwrap(), [(0, 3)]);
     assert_eq!(base.block(&old).unwrap(), Some(1));
     // The release before must not take it for its own.
     assert_eq!(version(&store), SCHEMA_VERSION);
@@ -174,7 +174,7 @@ fn the_short_index_keeps_every_place_of_a_prefix_beside_the_old_entries() {
         .unwrap();
     assert_eq!(version(&store), COMPACT_VERSION);
     let (_, base) = store.base().unwrap();
-    let places = |hash| base.possible_places(&hash).unwrap();
+    let places = |hash| base.possible_positions(&hash).unwrap();
     assert_eq!(places(B256::ZERO), [(2, 5), (3, 0), highest]);
     assert_eq!(places(old), [(1, 0)]);
     assert_eq!(places(high), [(1 << 40, 0)]);
@@ -199,7 +199,7 @@ fn the_short_index_finds_entries_in_every_level_that_they_fill() {
     }
     let (_, base) = store.base().unwrap();
     for (hash, place) in (0..6 * ADDED).step_by(7).map(entry) {
-        assert_eq!(base.possible_places(&hash).unwrap(), [place]);
+        assert_eq!(base.possible_positions(&hash).unwrap(), [place]);
     }
     drop((base, store));
     let mut tables = sizes::of_tables(&path).unwrap();
@@ -217,7 +217,7 @@ fn a_store_of_version_11_opens() {
     assert!(version(&store) == COMPACT_VERSION && store.has_short_index());
     let (_, base) = store.base().unwrap();
     assert_eq!(read(&base).unwrap(), 20);
-    let places = |byte| base.possible_places(&B256::repeat_byte(byte)).unwrap();
+    let places = |byte| base.possible_positions(&B256::repeat_byte(byte)).unwrap();
     assert_eq!([1, 2, 3].map(places), [[(1, 0)], [(2, 0)], [(2, 258)]]);
 }
 

@@ -109,7 +109,7 @@ impl RuntimeInputs<'_> {
         })
     }
 
-    /// Records that the runtime completed [`Command::Spawn`](crate::instance::Command::Spawn).
+    /// Records that the runtime completed [`Command::Spawn`](crate::instance::RuntimeCommand::Spawn).
     pub fn spawned(&mut self, at: Moment, instance: Instance) -> Outcome<()> {
         self.core.turn(at, |core, out| {
             core.cluster.kernel.fleet.note_spawned(instance, out);
@@ -126,7 +126,7 @@ impl RuntimeInputs<'_> {
         })
     }
 
-    /// Records that the runtime completed [`Command::Remove`](crate::instance::Command::Remove).
+    /// Records that the runtime completed [`Command::Remove`](crate::instance::RuntimeCommand::Remove).
     /// `has_data` says whether data of the node is left.
     pub fn removed(&mut self, at: Moment, label: &NodeId, has_data: bool) -> Outcome<()> {
         self.core.turn(at, |core, out| {
@@ -138,14 +138,14 @@ impl RuntimeInputs<'_> {
     }
 
     /// Records that the runtime completed
-    /// [`Command::DestroyKey`](crate::instance::Command::DestroyKey).
+    /// [`Command::DestroyKey`](crate::instance::RuntimeCommand::DestroyKey).
     pub fn key_destroyed(&mut self, at: Moment, label: &NodeId) -> Outcome<()> {
         self.core.turn(at, |core, out| {
             core.cluster.retention.key_destroyed(label, out);
         })
     }
 
-    /// Records that the runtime completed [`Command::Erase`](crate::instance::Command::Erase).
+    /// Records that the runtime completed [`Command::Erase`](crate::instance::RuntimeCommand::Erase).
     pub fn erased(&mut self, at: Moment, label: &NodeId) -> Outcome<()> {
         self.core
             .turn(at, |core, out| core.cluster.retention.erased(label, out))

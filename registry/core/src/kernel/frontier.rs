@@ -34,7 +34,7 @@ pub(crate) fn highest(state: &KernelState) -> Option<Frontier> {
 }
 
 /// Returns the proofs of the frontier for a node whose next block is governed by `epoch`. The
-/// [highest certificate](KernelState::certified) is sent separately.
+/// [highest certificate](KernelState::highest_certificate) is sent separately.
 pub fn proofs_for(state: &KernelState, key: &PublicKey, epoch: Epoch) -> FrontierProofs {
     let mut proofs = FrontierProofs::default();
     let Some(chain) = state.membership.chain() else {

@@ -59,7 +59,7 @@ impl Endorsements {
     }
 
     /// Returns the tenure with which a node gains a seat, which carries its endorsement. Without an
-    /// endorsement the tenure is [`Tenure::RelayCandidate`], which validators refuse for a new
+    /// endorsement the tenure is [`Tenure::Held`], which validators refuse for a new
     /// holder.
     pub(crate) fn tenure(&self, node: &Member) -> Tenure {
         match self.endorsed.get(&node.public_key) {

@@ -263,7 +263,7 @@ pub struct StoreContents {
     pub validator_target: Option<StoredTarget>,
     /// The highest number ever assigned to a node. It is 0 as long as no node has been removed.
     pub highest_number: u64,
-    /// Whether a shutdown of all managed nodes was requested since the registry last started.
+    /// Whether the managed nodes were shut down, or are starting together and do not all run yet.
     pub is_shut_down: bool,
     /// The recovery in progress and the ballots so far.
     pub ballot_state: BallotState,

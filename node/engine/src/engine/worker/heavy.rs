@@ -2,7 +2,7 @@
 //!
 //! A transaction is *heavy* if it is too slow for an ordinary block. It then gets a *heavy block*
 //! of its own, with a longer timeout. If it exceeds its limits there too, it is *set aside*:
-//! removed from the txpool, and refused from then on.
+//! removed from the txpool, and refused for as long as the txpool remembers it.
 
 #[cfg(test)]
 mod tests;

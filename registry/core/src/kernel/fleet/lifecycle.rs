@@ -14,7 +14,7 @@
 //! | not running because | started again by |
 //! |---|---|
 //! | it is new, crashed, was refused by the runtime, or was stopped by the registry | [`StartResponsibility::Registry`] |
-//! | somebody stopped, removed or drained it | [`StartResponsibility::OperatorHandler`] |
+//! | somebody stopped, removed or drained it | [`StartResponsibility::Operator`] |
 //! | its Compose container does not exist | [`StartResponsibility::CreatingTool`] |
 //! | it is `Blocked`, for example because its image cannot be pulled | the runtime itself |
 //! | it is being removed | [`StartResponsibility::Nobody`] |

@@ -195,7 +195,8 @@ impl Recovery {
     }
 
     /// Grants a request to accept data loss. If the survivors are enough as long as none of them
-    /// lies, the recovery is not forced: it only waives the margin of `RECOVERY_TRUST`.
+    /// lies, it only waives the margin of `RECOVERY_TRUST`. The recovery is still forced if the
+    /// store may be outdated, or if the recovery may be stuck despite those survivors.
     fn grant_data_loss(
         &self,
         cluster: &ClusterView<'_>,
