@@ -11,7 +11,7 @@
 //! that an appointed authority signs carries the appointment. A node obeys only the highest
 //! generation that it has seen, in a directive or in a record of its chain.
 //!
-//! Owners with a [`Charter`](crate::owners::Charter) appoint an authority too, together with any
+//! Owners with a [`OwnersCharter`](crate::owners::Charter) appoint an authority too, together with any
 //! offline keys. Their appointment holds until the set of owners changes. It outlasts them once it
 //! is *anchored*, that is, named in the charter of a record.
 
@@ -26,7 +26,7 @@ use crate::{
     ids::{ChainRef, Epoch, Hash},
     membership::{RecordKind, SignedRecord, ValidatorSet},
     mutant,
-    owners::{Charter, MAX_OWNERS, Ownership, deciding_owners},
+    owners::{MAX_OWNERS, OwnersCharter, Ownership, deciding_owners},
     recovery::{ValidatorSets, count_acknowledgements, voters_of_adopted_block},
 };
 
@@ -41,7 +41,7 @@ pub const MAX_GENERATION_STEP: u64 = 1_024;
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 #[serde(tag = "decision", rename_all = "snake_case")]
-pub enum Decision {
+pub enum ApprovableDecision {
     /// The record with this [hash](crate::EpochRecord::hash) may change the validators.
     Record {
         /// Hash of the record.
@@ -50,33 +50,38 @@ pub enum Decision {
     /// The key replaces the authorities of all lower generations.
     Authority {
         /// Generation of the key, from 1.
-        generation: u64,
+        #[serde(rename = "generation")]
+        key_generation: u64,
         /// The key.
         key: PublicKey,
     },
     /// The chain may continue without the blocks that only lost validators of this epoch hold.
     DataLoss {
         /// The epoch that lost its quorum.
-        epoch: Epoch,
+        #[serde(rename = "epoch")]
+        lost_epoch: Epoch,
     },
     /// The owners' form of [`Self::Authority`].
     Appointment {
         /// The authority.
         authority: Authority,
-        /// The owner set that appoints it: see [`Charter::owners_since`].
-        owners_since: Epoch,
+        /// The owner set that appoints it: see [`OwnersCharter::owner_set_epoch`].
+        #[serde(rename = "owners_since")]
+        owner_set_epoch: Epoch,
     },
     /// A later timeline in the archive may be given up. No record carries this approval, and a
     /// forced recovery does not accept it.
     Disown {
         /// The epoch in force, with which the approval expires.
-        epoch: Epoch,
+        #[serde(rename = "epoch")]
+        epoch_in_force: Epoch,
         /// The timeline.
-        timeline: Epoch,
+        #[serde(rename = "timeline")]
+        disowned_timeline: Epoch,
     },
 }
 
-impl Decision {
+impl ApprovableDecision {
     /// Returns the bytes that an approver signs.
     pub fn sign_bytes(&self, chain: &ChainRef) -> Vec<u8> {
         sign_bytes(domain::APPROVAL, &(chain, self))
@@ -106,7 +111,7 @@ pub struct Approval {
 
 impl Approval {
     /// Signs a decision.
-    pub fn new(chain: &ChainRef, decision: &Decision, key: &KeyPair) -> Self {
+    pub fn new(chain: &ChainRef, decision: &ApprovableDecision, key: &KeyPair) -> Self {
         Self {
             key: key.public(),
             signature: key.sign(&decision.sign_bytes(chain)),
@@ -114,7 +119,7 @@ impl Approval {
     }
 
     /// Returns whether the signature is a valid one by `key` over the decision.
-    pub fn verify(&self, chain: &ChainRef, decision: &Decision) -> bool {
+    pub fn verify(&self, chain: &ChainRef, decision: &ApprovableDecision) -> bool {
         self.key
             .verify(&decision.sign_bytes(chain), &self.signature)
     }
@@ -131,13 +136,13 @@ pub enum OfflineKeysFault {
     Duplicate(PublicKey),
     /// The threshold is unreachable, or so low that two groups could approve conflicting decisions.
     #[error(
-        "threshold {threshold} of {keys} keys, expected more than half of them and at most all"
+        "threshold {threshold} of {key_count} keys, expected more than half of them and at most all"
     )]
     Threshold {
         /// The threshold.
         threshold: usize,
         /// Number of keys.
-        keys: usize,
+        key_count: usize,
     },
 }
 
@@ -173,7 +178,7 @@ impl OfflineKeys {
         if !is_majority || self.threshold > key_count {
             return Err(OfflineKeysFault::Threshold {
                 threshold: self.threshold,
-                keys: key_count,
+                key_count,
             });
         }
         Ok(())
@@ -183,7 +188,7 @@ impl OfflineKeys {
     pub fn have_approved(
         &self,
         chain: &ChainRef,
-        decision: &Decision,
+        decision: &ApprovableDecision,
         approvals: &[Approval],
     ) -> bool {
         let has_approved = |key: &&PublicKey| {
@@ -229,17 +234,17 @@ impl Appointment {
     }
 
     /// Returns the decision that the owners with this charter approve.
-    pub fn decision_of_owners(&self, charter: &Charter) -> Decision {
-        Decision::Appointment {
+    pub fn decision_of_owners(&self, charter: &OwnersCharter) -> ApprovableDecision {
+        ApprovableDecision::Appointment {
             authority: self.authority(),
-            owners_since: charter.owners_since,
+            owner_set_epoch: charter.owner_set_epoch,
         }
     }
 
     /// Returns the decision that holders of offline keys approve.
-    pub fn decision(&self) -> Decision {
-        Decision::Authority {
-            generation: self.generation,
+    pub fn decision(&self) -> ApprovableDecision {
+        ApprovableDecision::Authority {
+            key_generation: self.generation,
             key: self.key,
         }
     }
@@ -252,8 +257,8 @@ pub struct AppointmentFile {
     #[serde(flatten)]
     pub appointment: Appointment,
     /// Once an owner has signed: all records since the genesis, which show who the owners are.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub records: Option<Vec<SignedRecord>>,
+    #[serde(rename = "records", default, skip_serializing_if = "Option::is_none")]
+    pub records_since_genesis: Option<Vec<SignedRecord>>,
 }
 
 /// The authority that a node obeys, or whose signature a record has.
@@ -278,14 +283,14 @@ pub struct Authority {
 
 /// The keys that a genesis names for changes of the validators.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Authorities {
+pub struct GenesisAuthorities {
     /// The authority of generation 0; without it the validators never change.
-    pub genesis_key: Option<PublicKey>,
+    pub first_authority_key: Option<PublicKey>,
     /// The offline keys.
     pub offline_keys: Option<OfflineKeys>,
 }
 
-impl Authorities {
+impl GenesisAuthorities {
     /// Returns the authority that an appointment names, or that of the genesis if there is no
     /// appointment. Returns `None` if the chain has no authority, or if the appointment is not
     /// valid under these `owners`.
@@ -295,7 +300,7 @@ impl Authorities {
         owners: Option<&Ownership>,
         appointment: Option<&Appointment>,
     ) -> Option<Authority> {
-        let genesis_key = self.genesis_key?;
+        let genesis_key = self.first_authority_key?;
         let Some(appointment) = appointment else {
             return Some(Authority {
                 generation: 0,
@@ -325,7 +330,7 @@ impl Authorities {
         };
 
         // An anchored appointment stays valid even if the owners who signed it have been replaced.
-        if charter.anchored == Some(authority) {
+        if charter.anchored_authority == Some(authority) {
             return true;
         }
 
@@ -355,8 +360,9 @@ impl Authorities {
             signed.record.kind,
             RecordKind::Recovery | RecordKind::Forced
         );
-        let anchors_signer =
-            |charter: &Charter| charter.anchored == appointment.map(Appointment::authority);
+        let anchors_signer = |charter: &OwnersCharter| {
+            charter.anchored_authority == appointment.map(Appointment::authority)
+        };
         let has_valid_anchor = began_as_draft || signed.record.charter().is_none_or(anchors_signer);
         if !has_valid_anchor {
             return None;
@@ -382,7 +388,7 @@ impl Authorities {
         // is unknown.
         let predecessor = sets
             .values()
-            .rfind(|set| set.record_hash() == record.succeeds);
+            .rfind(|set| set.record_hash() == record.predecessor_hash);
         let known_set = predecessor.or(sets.values().next_back())?;
         if let Some(authority) = self.signer(chain, known_set.ownership(), signed) {
             return Some(authority);
@@ -441,8 +447,8 @@ impl Authorities {
         lost: &ValidatorSet,
         approvals: &[Approval],
     ) -> bool {
-        let decision = Decision::DataLoss {
-            epoch: lost.epoch(),
+        let decision = ApprovableDecision::DataLoss {
+            lost_epoch: lost.epoch(),
         };
         self.all_approve(chain, lost, &decision, approvals)
     }
@@ -456,9 +462,9 @@ impl Authorities {
         timeline: Epoch,
         approvals: &[Approval],
     ) -> bool {
-        let decision = Decision::Disown {
-            epoch: in_force.epoch(),
-            timeline,
+        let decision = ApprovableDecision::Disown {
+            epoch_in_force: in_force.epoch(),
+            disowned_timeline: timeline,
         };
 
         // Consent to data loss is accepted too. It is the only form that release 0.6 has, and
@@ -472,7 +478,7 @@ impl Authorities {
         &self,
         chain: &ChainRef,
         set: &ValidatorSet,
-        decision: &Decision,
+        decision: &ApprovableDecision,
         approvals: &[Approval],
     ) -> bool {
         let holders_approve = self.offline_keys_approve(chain, decision, approvals) != Some(false);
@@ -514,7 +520,7 @@ impl Authorities {
         offered
             .iter()
             .filter(|approval| missing_signers.remove(&approval.key))
-            .filter(|approval| approval.verify(chain, &Decision::Record { hash }))
+            .filter(|approval| approval.verify(chain, &ApprovableDecision::Record { hash }))
             .copied()
             .collect()
     }
@@ -524,7 +530,7 @@ impl Authorities {
     pub fn offline_keys_approve(
         &self,
         chain: &ChainRef,
-        decision: &Decision,
+        decision: &ApprovableDecision,
         approvals: &[Approval],
     ) -> Option<bool> {
         let offline = self.offline_keys.as_ref()?;
@@ -539,9 +545,11 @@ mod tests {
 
     const CHAIN: ChainRef = ChainRef {
         id: ChainId(7),
-        genesis: Hash([7; 32]),
+        genesis_hash: Hash([7; 32]),
     };
-    const DECISION: Decision = Decision::DataLoss { epoch: Epoch(3) };
+    const DECISION: ApprovableDecision = ApprovableDecision::DataLoss {
+        lost_epoch: Epoch(3),
+    };
 
     fn key(seed: u8) -> KeyPair {
         KeyPair::from_seed(&[seed; 32])
@@ -554,7 +562,7 @@ mod tests {
         }
     }
 
-    fn approvals(decision: &Decision, seeds: &[u8]) -> Vec<Approval> {
+    fn approvals(decision: &ApprovableDecision, seeds: &[u8]) -> Vec<Approval> {
         let sign = |seed: &u8| Approval::new(&CHAIN, decision, &key(*seed));
         seeds.iter().map(sign).collect()
     }
@@ -580,7 +588,9 @@ mod tests {
             |seeds: &[u8]| offline.have_approved(&CHAIN, &DECISION, &approvals(&DECISION, seeds));
         assert!(approved(&[1, 3]) && approved(&[1, 2, 3]));
         assert!(!approved(&[1]) && !approved(&[1, 1]) && !approved(&[1, 9]));
-        let other = Decision::DataLoss { epoch: Epoch(4) };
+        let other = ApprovableDecision::DataLoss {
+            lost_epoch: Epoch(4),
+        };
         assert!(!offline.have_approved(&CHAIN, &other, &approvals(&DECISION, &[1, 2])));
         let elsewhere = ChainRef {
             id: ChainId(8),
@@ -591,8 +601,8 @@ mod tests {
 
     #[test]
     fn without_owners_an_appointment_is_valid_only_if_enough_offline_keys_approve_it() {
-        let authorities = Authorities {
-            genesis_key: Some(key(9).public()),
+        let authorities = GenesisAuthorities {
+            first_authority_key: Some(key(9).public()),
             offline_keys: Some(offline(&[1, 2, 3], 2)),
         };
         let appoint = |generation, seeds: &[u8]| {
@@ -620,7 +630,7 @@ mod tests {
             None,
             "another number was approved"
         );
-        let without = Authorities {
+        let without = GenesisAuthorities {
             offline_keys: None,
             ..authorities.clone()
         };

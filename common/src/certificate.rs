@@ -225,7 +225,7 @@ mod tests {
 
     const CHAIN: ChainRef = ChainRef {
         id: ChainId(7),
-        genesis: Hash([7; 32]),
+        genesis_hash: Hash([7; 32]),
     };
 
     fn key(seed: u8) -> KeyPair {
@@ -328,7 +328,7 @@ mod tests {
             })
         );
         let elsewhere = ChainRef {
-            genesis: Hash([8; 32]),
+            genesis_hash: Hash([8; 32]),
             ..CHAIN
         };
         assert_eq!(good.verify(&elsewhere, &validators()), bad);

@@ -1,20 +1,20 @@
 //! Tracks which holders have a copy of which blocks. A *holder* is a node, a disk, a backup or an
 //! object of the archive.
 //!
-//! Everything that deletes history, or promises that it can be restored, asks [`Copies`]: the
+//! Everything that deletes history, or promises that it can be restored, asks [`BlockCopies`]: the
 //! archive's retention, `backup --keep`, pruning, the expiry of a replaced node's data, the plan of
 //! a restore, `backup list` and `backup verify`. These callers differ only in which holders they
 //! count. If each had its own rule, one could delete blocks that another relies on.
 
-use crate::{BlockRanges, Height, Timelines};
+use crate::{BlockRanges, Height, TimelineAncestry};
 
 /// The copies of one chain's blocks. `H` identifies a holder.
 #[derive(Clone, Debug)]
-pub struct Copies<H> {
+pub struct BlockCopies<H> {
     holders: Vec<(H, BlockRanges)>,
 }
 
-impl<H> Default for Copies<H> {
+impl<H> Default for BlockCopies<H> {
     fn default() -> Self {
         Self {
             holders: Vec::new(),
@@ -24,7 +24,7 @@ impl<H> Default for Copies<H> {
 
 /// Collects holders with their blocks. If a holder may be on another timeline, first pass its
 /// blocks through [`shared_blocks`].
-impl<H> FromIterator<(H, BlockRanges)> for Copies<H> {
+impl<H> FromIterator<(H, BlockRanges)> for BlockCopies<H> {
     fn from_iter<I: IntoIterator<Item = (H, BlockRanges)>>(holders: I) -> Self {
         Self {
             holders: holders.into_iter().collect(),
@@ -32,7 +32,7 @@ impl<H> FromIterator<(H, BlockRanges)> for Copies<H> {
     }
 }
 
-impl<H> Copies<H> {
+impl<H> BlockCopies<H> {
     /// Adds a holder with its blocks.
     pub fn add(&mut self, holder: H, blocks: BlockRanges) {
         self.holders.push((holder, blocks));
@@ -100,8 +100,8 @@ impl<H> Copies<H> {
 /// Above the height at which the holder's timelines branch off, the holder has different blocks.
 /// Those must not count as copies.
 pub fn shared_blocks(
-    chain_timelines: &Timelines,
-    holder_timelines: &Timelines,
+    chain_timelines: &TimelineAncestry,
+    holder_timelines: &TimelineAncestry,
     blocks: &BlockRanges,
 ) -> BlockRanges {
     match chain_timelines.last_shared_height(holder_timelines) {
@@ -129,7 +129,7 @@ mod tests {
     fn queries_agree_with_counting_the_copies_of_each_block() {
         for masks in 0..1 << 12 {
             let held = [masks, masks >> 4, masks >> 8].map(subset);
-            let copies: Copies<usize> = held.iter().cloned().enumerate().collect();
+            let copies: BlockCopies<usize> = held.iter().cloned().enumerate().collect();
             let count = |height| held.iter().filter(|one| one.contains(height)).count();
             let all = subset(0b1111);
             let with_fewer_than = |needed| -> BlockRanges {
@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn holders_are_found_by_having_all_or_any_of_the_given_blocks() {
-        let copies = Copies::from_iter([("old", blocks(1, 5)), ("new", blocks(4, 9))]);
+        let copies = BlockCopies::from_iter([("old", blocks(1, 5)), ("new", blocks(4, 9))]);
 
         assert!(copies.holders_of_all(&blocks(3, 5)).eq(&["old"]));
         assert!(copies.holders_of_any(&blocks(3, 5)).eq(&["old", "new"]));
@@ -163,12 +163,12 @@ mod tests {
 
     #[test]
     fn blocks_of_an_abandoned_timeline_do_not_count_as_copies() {
-        let original = Timelines::default();
-        let restarted = Timelines(vec![Timeline {
+        let original = TimelineAncestry::default();
+        let restarted = TimelineAncestry(vec![Timeline {
             epoch: Epoch(64),
-            record: Hash([1; 32]),
-            first: Height(6),
-            adopts: None,
+            first_record_hash: Hash([1; 32]),
+            first_height: Height(6),
+            adopted_block_hash: None,
         }]);
 
         let held = blocks(2, 9);

@@ -19,7 +19,8 @@ use crate::{
 /// Two signed messages of one validator that contradict each other.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
-pub enum Evidence {
+#[schema(as = Evidence)]
+pub enum EquivocationEvidence {
     /// Two votes of one kind in one round.
     Votes {
         /// One vote.
@@ -36,7 +37,7 @@ pub enum Evidence {
     },
 }
 
-impl Evidence {
+impl EquivocationEvidence {
     /// Returns the validator that contradicted itself.
     pub fn validator(&self) -> &PublicKey {
         match self {
@@ -84,7 +85,7 @@ impl Evidence {
     }
 }
 
-impl fmt::Display for Evidence {
+impl fmt::Display for EquivocationEvidence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = match self {
             Self::Votes { first, .. } if first.vote.kind == VoteKind::Prevote => "prevotes",
@@ -111,7 +112,7 @@ mod tests {
 
     const CHAIN: ChainRef = ChainRef {
         id: ChainId(7),
-        genesis: Hash([9; 32]),
+        genesis_hash: Hash([9; 32]),
     };
 
     fn key() -> KeyPair {
@@ -172,7 +173,7 @@ mod tests {
             ),
         ];
         for (what, change, proves) in table {
-            let evidence = Evidence::Votes {
+            let evidence = EquivocationEvidence::Votes {
                 first: vote(|_| {}),
                 second: vote(change),
             };
@@ -182,12 +183,12 @@ mod tests {
             id: ChainId(8),
             ..CHAIN
         };
-        let mut evidence = Evidence::Votes {
+        let mut evidence = EquivocationEvidence::Votes {
             first: vote(|_| {}),
             second: vote(|vote| vote.block = None),
         };
         assert!(!evidence.verify(&other), "of another chain");
-        if let Evidence::Votes { second, .. } = &mut evidence {
+        if let EquivocationEvidence::Votes { second, .. } = &mut evidence {
             second.vote.block = Some(Hash([4; 32]));
         }
         assert!(!evidence.verify(&CHAIN), "forged");
@@ -203,14 +204,17 @@ mod tests {
             ("another height", |made| made.height = Height(6), false),
         ];
         for (what, change, proves) in table {
-            let evidence = Evidence::Proposals {
+            let evidence = EquivocationEvidence::Proposals {
                 first: proposal(|_| {}),
                 second: proposal(change),
             };
             assert_eq!(evidence.verify(&CHAIN), proves, "{what}");
             assert_eq!(evidence.validator(), &key().public());
             let text = serde_json::to_string(&evidence).unwrap();
-            assert_eq!(serde_json::from_str::<Evidence>(&text).unwrap(), evidence);
+            assert_eq!(
+                serde_json::from_str::<EquivocationEvidence>(&text).unwrap(),
+                evidence
+            );
         }
     }
 }

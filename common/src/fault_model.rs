@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 use crate::quorum::QuorumRule;
 
 /// The faults that a recovery tolerates. A registry applies the model in its `RECOVERY_TRUST`
-/// setting. Validators enforce the model in the owners' [`Charter`](crate::owners::Charter).
+/// setting. Validators enforce the model in the owners' [`OwnersCharter`](crate::owners::Charter).
 #[derive(
     Clone,
     Copy,

@@ -187,13 +187,14 @@ impl fmt::Display for ForkChange {
 pub enum ForkChangeFault {
     /// The chain already has this fork, or a later one.
     #[error(
-        "{in_force} is already active by the genesis or a record, and {fork} is not a later fork"
+        "{newest_fork} is already active by the genesis or a record, and {fork} is not a later fork"
     )]
     InForce {
         /// The fork.
         fork: Fork,
         /// The newest fork of the chain.
-        in_force: Fork,
+        #[serde(rename = "in_force")]
+        newest_fork: Fork,
     },
     /// Another activation is still pending.
     #[error("the activation of {0} is still pending; cancel it first")]
@@ -212,14 +213,14 @@ pub struct ForkSchedule {
     /// The fork that applies below the height of `next`, or at every height if it is absent.
     pub in_force: Fork,
     /// The activation that was scheduled last. Its height may already have been reached.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub next: Option<ForkActivation>,
+    #[serde(rename = "next", default, skip_serializing_if = "Option::is_none")]
+    pub next_activation: Option<ForkActivation>,
 }
 
 impl ForkSchedule {
     /// Returns the fork whose rules apply to the block at a height.
     pub fn at(&self, height: Height) -> Fork {
-        match self.next {
+        match self.next_activation {
             Some(next) if next.height <= height => next.fork,
             _ => self.in_force,
         }
@@ -228,7 +229,7 @@ impl ForkSchedule {
     /// Returns the newest fork in the schedule, which a node must support to keep following the
     /// chain.
     pub fn newest(&self) -> Fork {
-        self.next.map_or(self.in_force, |next| next.fork)
+        self.next_activation.map_or(self.in_force, |next| next.fork)
     }
 
     /// Returns the schedule as of a height: a fork activated at or below it moves to `in_force`.
@@ -237,7 +238,7 @@ impl ForkSchedule {
     pub fn as_of(&self, height: Height, genesis_fork: Fork) -> Self {
         Self {
             in_force: self.at(height).max(genesis_fork),
-            next: self.next.filter(|next| next.height > height),
+            next_activation: self.next_activation.filter(|next| next.height > height),
         }
     }
 
@@ -258,13 +259,13 @@ impl ForkSchedule {
 
         let next = match change {
             ForkChange::Cancel => {
-                if current.next.is_none() {
+                if current.next_activation.is_none() {
                     return Err(ForkChangeFault::NothingScheduled);
                 }
                 None
             }
             ForkChange::Activate(activation) => {
-                if let Some(pending) = current.next {
+                if let Some(pending) = current.next_activation {
                     return Err(ForkChangeFault::Scheduled(pending));
                 }
 
@@ -273,7 +274,7 @@ impl ForkSchedule {
                 if activation.fork <= newest_fork {
                     return Err(ForkChangeFault::InForce {
                         fork: activation.fork,
-                        in_force: newest_fork,
+                        newest_fork,
                     });
                 }
 
@@ -283,7 +284,10 @@ impl ForkSchedule {
                 Some(activation)
             }
         };
-        Ok(Self { next, ..current })
+        Ok(Self {
+            next_activation: next,
+            ..current
+        })
     }
 }
 

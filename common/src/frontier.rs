@@ -136,8 +136,8 @@ pub struct FrontierProofs {
     #[serde(default)]
     pub certificates: Vec<CommitCertificate>,
     /// The recovery, forced and restart records that ended some of them.
-    #[serde(default)]
-    pub records: Vec<SignedRecord>,
+    #[serde(rename = "records", default)]
+    pub epoch_ending_records: Vec<SignedRecord>,
 }
 
 impl FrontierProofs {
@@ -147,7 +147,7 @@ impl FrontierProofs {
 
     /// Returns whether there are no proofs.
     pub fn is_empty(&self) -> bool {
-        self.certificates.is_empty() && self.records.is_empty()
+        self.certificates.is_empty() && self.epoch_ending_records.is_empty()
     }
 
     /// Truncates both lists to [`Self::MAX`], and then adds the highest certificate, which the
@@ -155,7 +155,7 @@ impl FrontierProofs {
     #[must_use]
     pub fn with_highest(mut self, highest: Option<Box<CommitCertificate>>) -> Self {
         self.certificates.truncate(Self::MAX);
-        self.records.truncate(Self::MAX);
+        self.epoch_ending_records.truncate(Self::MAX);
         self.certificates.extend(highest.map(|boxed| *boxed));
         self
     }

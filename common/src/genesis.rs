@@ -25,7 +25,7 @@ pub use template::{
 
 use crate::fault_model::FaultModel;
 use crate::{
-    authority::{Authorities, OfflineKeys, OfflineKeysFault},
+    authority::{GenesisAuthorities, OfflineKeys, OfflineKeysFault},
     crypto::PublicKey,
     ids::{ChainId, ChainRef, Hash, NodeId},
     limits::{
@@ -34,7 +34,7 @@ use crate::{
     },
     membership::{EpochRecord, MAX_MEMBERS, Member},
     origin::{MAX_ORIGIN, Origin},
-    owners::{Charter, Founder, OwnerFault, Ownership},
+    owners::{FoundingOwner, OwnerFault, OwnersCharter, Ownership},
     params::{AccountAddress, Wei},
     quorum::QuorumRule,
 };
@@ -63,13 +63,13 @@ pub enum GenesisError {
         /// Path of the field.
         field: &'static str,
         /// What is wrong with the field.
-        fault: FieldFault,
+        fault: GenesisFieldFault,
     },
 }
 
 /// What is wrong with one field of a genesis.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FieldFault {
+pub enum GenesisFieldFault {
     /// The field is missing.
     #[error("missing")]
     Missing,
@@ -111,12 +111,12 @@ pub enum FieldFault {
     #[error("must be at least {MIN_VETO_MS}; write null to always wait for sealVetoMs")]
     ExitVetoTooShort,
     /// The pause between blocks under load is longer than the interval between empty blocks.
-    #[error("{interval_ms} is above emptyBlockIntervalMs ({empty_ms})")]
+    #[error("{pause_ms} is above emptyBlockIntervalMs ({empty_block_interval_ms})")]
     PauseAboveEmptyBlockInterval {
         /// The pause between blocks under load.
-        interval_ms: u64,
+        pause_ms: u64,
         /// The interval between empty blocks.
-        empty_ms: u64,
+        empty_block_interval_ms: u64,
     },
     /// The offline keys are not usable.
     #[error(transparent)]
@@ -146,7 +146,8 @@ pub enum FieldFault {
 /// the same values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
-pub struct Timing {
+#[schema(as = Timing)]
+pub struct ConsensusTiming {
     /// Interval at which an idle chain makes an empty block.
     pub empty_block_interval_ms: u64,
     /// Minimum time between the starts of two blocks. A higher value gives fewer and larger blocks
@@ -189,7 +190,7 @@ pub const MAX_IDLE_INTERVAL_MS: u64 = 60_000;
 /// transaction, plus the round after it.
 pub const MIN_HALT_MS: u64 = 12_000;
 
-impl Timing {
+impl ConsensusTiming {
     /// Returns the longest pause after a block while transactions wait.
     pub fn max_pause_ms(&self) -> u64 {
         match self.min_block_interval_ms {
@@ -229,7 +230,7 @@ impl Timing {
     }
 }
 
-impl Default for Timing {
+impl Default for ConsensusTiming {
     fn default() -> Self {
         Self {
             empty_block_interval_ms: 5_000,
@@ -282,8 +283,8 @@ pub struct AxolotlGenesis {
     pub offline_keys: Option<OfflineKeys>,
     /// Owners of the validators' seats. Releases without owners refuse a genesis with this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub owners: Vec<Founder>,
-    /// The fault model that validators enforce. Setting it gives the owners a [`Charter`]. Releases
+    pub owners: Vec<FoundingOwner>,
+    /// The fault model that validators enforce. Setting it gives the owners a [`OwnersCharter`]. Releases
     /// without charters refuse a genesis with this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault_model: Option<FaultModel>,
@@ -294,7 +295,7 @@ pub struct AxolotlGenesis {
     pub change_delay_ms: Option<u64>,
     /// Timeouts and block intervals.
     #[serde(default)]
-    pub timing: Timing,
+    pub timing: ConsensusTiming,
     /// Number of blocks after which the next validator leads.
     #[serde(default = "default_leader_term_blocks")]
     pub leader_term_blocks: u64,
@@ -320,11 +321,19 @@ pub struct AxolotlGenesis {
     pub max_base_fee_multiple: Option<NonZeroU64>,
     /// Whether a transaction may lack a chain id (EIP-155). Tools use such transactions to deploy a
     /// contract at the same address on every chain. They can be replayed here from other chains.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub unprotected_transactions: bool,
+    #[serde(
+        rename = "unprotectedTransactions",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub allows_unprotected_transactions: bool,
     /// Whether senders and deployers need a role. A contract in `alloc` stores the roles.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub permissions: bool,
+    #[serde(
+        rename = "permissions",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub requires_account_roles: bool,
     /// Whether the authority signs the short form of records and directives. Releases before 0.6
     /// refuse a genesis with this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -349,8 +358,12 @@ pub struct AxolotlGenesis {
     pub block_reward: Option<Wei>,
     /// Whether nodes index addresses and keep state for a day, unless their settings say otherwise.
     /// No rule of the chain depends on it. Release 0.2 refuses a genesis with this field.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub development: bool,
+    #[serde(
+        rename = "development",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub has_development_defaults: bool,
 }
 
 fn default_leader_term_blocks() -> u64 {
@@ -451,24 +464,24 @@ impl GenesisDocument {
     pub fn without_alloc(value: Value, hash: Hash) -> Result<Self, GenesisError> {
         let id = value
             .pointer("/config/chainId")
-            .ok_or(field_error("config.chainId", FieldFault::Missing))?
+            .ok_or(field_error("config.chainId", GenesisFieldFault::Missing))?
             .as_u64()
             .filter(|id| (1..=MAX_CHAIN_ID).contains(id))
             .ok_or(range_error("config.chainId", 1..=MAX_CHAIN_ID))?;
 
         let object = value
             .get("axolotl")
-            .ok_or(field_error("axolotl", FieldFault::Missing))?;
+            .ok_or(field_error("axolotl", GenesisFieldFault::Missing))?;
         let axolotl = AxolotlGenesis::deserialize(&without_legacy_fields(object)).map_err(|e| {
             let detail = e.to_string();
-            field_error("axolotl", FieldFault::Unreadable { detail })
+            field_error("axolotl", GenesisFieldFault::Unreadable { detail })
         })?;
         axolotl.check()?;
 
         let origin = Origin::of_document(&value).ok_or(range_error("number", 0..=MAX_ORIGIN))?;
         let chain = ChainRef {
             id: ChainId(id),
-            genesis: hash,
+            genesis_hash: hash,
         };
         Ok(Self {
             value,
@@ -500,7 +513,7 @@ impl GenesisDocument {
 
     /// Returns the SHA-256 of the canonical form.
     pub fn hash(&self) -> Hash {
-        self.chain.genesis
+        self.chain.genesis_hash
     }
 
     /// Returns chain id and hash.
@@ -524,13 +537,13 @@ impl GenesisDocument {
     }
 }
 
-fn field_error(field: &'static str, fault: FieldFault) -> GenesisError {
+fn field_error(field: &'static str, fault: GenesisFieldFault) -> GenesisError {
     GenesisError::Field { field, fault }
 }
 
 fn range_error(field: &'static str, allowed: RangeInclusive<u64>) -> GenesisError {
     let (min, max) = allowed.into_inner();
-    field_error(field, FieldFault::OutOfRange { min, max })
+    field_error(field, GenesisFieldFault::OutOfRange { min, max })
 }
 
 /// Returns whether an `axolotl` object has only the fields of release 0.1, which refused all
@@ -588,9 +601,9 @@ fn without_legacy_fields(axolotl: &Value) -> Value {
 
 impl AxolotlGenesis {
     /// Returns the keys that may change the validators.
-    pub fn authorities(&self) -> Authorities {
-        Authorities {
-            genesis_key: self.authority_key,
+    pub fn authorities(&self) -> GenesisAuthorities {
+        GenesisAuthorities {
+            first_authority_key: self.authority_key,
             offline_keys: self.offline_keys.clone(),
         }
     }
@@ -601,8 +614,8 @@ impl AxolotlGenesis {
             return Ok(None);
         }
 
-        let mut ownership = Founder::ownership(&self.owners, &self.validators)?;
-        ownership.charter = self.fault_model.map(Charter::from);
+        let mut ownership = FoundingOwner::ownership(&self.owners, &self.validators)?;
+        ownership.charter = self.fault_model.map(OwnersCharter::from);
         ownership.check_quorum(self.quorum)?;
         Ok(Some(ownership))
     }
@@ -629,7 +642,7 @@ impl AxolotlGenesis {
     fn check_validators(&self) -> Result<(), GenesisError> {
         let count = self.validators.len();
         if !(1..=MAX_MEMBERS).contains(&count) {
-            let fault = FieldFault::ValidatorCount(count);
+            let fault = GenesisFieldFault::ValidatorCount(count);
             return Err(field_error("axolotl.validators", fault));
         }
 
@@ -640,7 +653,7 @@ impl AxolotlGenesis {
                     || earlier.volume_id == member.volume_id
             });
             if is_duplicate {
-                let fault = FieldFault::DuplicateValidator(member.node_id.clone());
+                let fault = GenesisFieldFault::DuplicateValidator(member.node_id.clone());
                 return Err(field_error("axolotl.validators", fault));
             }
         }
@@ -659,16 +672,19 @@ impl AxolotlGenesis {
             timing.seal_veto_ms,
         ];
         if must_be_positive.contains(&0) {
-            return Err(field_error("axolotl.timing", FieldFault::ZeroDuration));
+            return Err(field_error(
+                "axolotl.timing",
+                GenesisFieldFault::ZeroDuration,
+            ));
         }
 
         // The veto must not expire on a healthy chain, or its validators would agree to seal.
         if timing.exit_veto_ms.is_some_and(|veto| veto < MIN_VETO_MS) {
-            let fault = FieldFault::ExitVetoTooShort;
+            let fault = GenesisFieldFault::ExitVetoTooShort;
             return Err(field_error("axolotl.timing.exitVetoMs", fault));
         }
         if timing.empty_block_interval_ms > timing.max_empty_block_interval_ms() {
-            let fault = FieldFault::EmptyBlockIntervalTooLong {
+            let fault = GenesisFieldFault::EmptyBlockIntervalTooLong {
                 interval_ms: timing.empty_block_interval_ms,
                 seal_veto_ms: timing.seal_veto_ms,
             };
@@ -682,9 +698,9 @@ impl AxolotlGenesis {
             } else {
                 "axolotl.timing.minBlockIntervalMs"
             };
-            let fault = FieldFault::PauseAboveEmptyBlockInterval {
-                interval_ms: timing.max_pause_ms(),
-                empty_ms: timing.empty_block_interval_ms,
+            let fault = GenesisFieldFault::PauseAboveEmptyBlockInterval {
+                pause_ms: timing.max_pause_ms(),
+                empty_block_interval_ms: timing.empty_block_interval_ms,
             };
             return Err(field_error(field_that_sets_pause, fault));
         }
@@ -694,22 +710,29 @@ impl AxolotlGenesis {
     /// Checks the offline keys, the owners, the authority key and the change delay.
     fn check_governance(&self) -> Result<(), GenesisError> {
         if let Some(keys) = &self.offline_keys {
-            keys.check()
-                .map_err(|why| field_error("axolotl.offlineKeys", FieldFault::OfflineKeys(why)))?;
+            keys.check().map_err(|why| {
+                field_error("axolotl.offlineKeys", GenesisFieldFault::OfflineKeys(why))
+            })?;
         }
 
         if let Err(why) = self.ownership() {
-            return Err(field_error("axolotl.owners", FieldFault::Owners(why)));
+            return Err(field_error(
+                "axolotl.owners",
+                GenesisFieldFault::Owners(why),
+            ));
         }
         // The fault model is stored in the owners' charter, so it cannot exist without owners.
         if self.fault_model.is_some() && self.owners.is_empty() {
-            return Err(field_error("axolotl.owners", FieldFault::Missing));
+            return Err(field_error("axolotl.owners", GenesisFieldFault::Missing));
         }
 
         // Offline keys and owners approve records, which only an authority can issue.
         let needs_authority = self.offline_keys.is_some() || !self.owners.is_empty();
         if needs_authority && self.authority_key.is_none() {
-            return Err(field_error("axolotl.authorityKey", FieldFault::Missing));
+            return Err(field_error(
+                "axolotl.authorityKey",
+                GenesisFieldFault::Missing,
+            ));
         }
 
         let delay_ms = self.change_delay_ms.unwrap_or_default();
@@ -718,7 +741,7 @@ impl AxolotlGenesis {
             return Err(range_error("axolotl.changeDelayMs", allowed));
         }
         if delay_ms > 0 && self.offline_keys.is_none() {
-            let fault = FieldFault::DelayWithoutOfflineKeys;
+            let fault = GenesisFieldFault::DelayWithoutOfflineKeys;
             return Err(field_error("axolotl.changeDelayMs", fault));
         }
         Ok(())
@@ -726,10 +749,16 @@ impl AxolotlGenesis {
 
     fn check_leader_terms(&self) -> Result<(), GenesisError> {
         if self.leader_term_blocks == 0 {
-            return Err(field_error("axolotl.leaderTermBlocks", FieldFault::Zero));
+            return Err(field_error(
+                "axolotl.leaderTermBlocks",
+                GenesisFieldFault::Zero,
+            ));
         }
         if self.min_term_blocks == Some(0) {
-            return Err(field_error("axolotl.minTermBlocks", FieldFault::Zero));
+            return Err(field_error(
+                "axolotl.minTermBlocks",
+                GenesisFieldFault::Zero,
+            ));
         }
         Ok(())
     }
@@ -762,7 +791,7 @@ impl AxolotlGenesis {
         if let Some(bytes) = self.max_log_bytes
             && bytes < MIN_MAX_LOG_BYTES
         {
-            let fault = FieldFault::MaxLogBytesTooLow(bytes);
+            let fault = GenesisFieldFault::MaxLogBytesTooLow(bytes);
             return Err(field_error("axolotl.maxLogBytes", fault));
         }
         Ok(())
@@ -824,7 +853,7 @@ pub fn chain_config(chain_id: u64) -> Value {
 pub fn dev_genesis(axolotl: &AxolotlGenesis, timestamp: u64) -> Value {
     let mut axolotl = axolotl.clone();
     axolotl.max_log_bytes.get_or_insert(DEFAULT_MAX_LOG_BYTES);
-    axolotl.unprotected_transactions = true;
+    axolotl.allows_unprotected_transactions = true;
 
     serde_json::json!({
         "config": chain_config(DEV_CHAIN_ID),

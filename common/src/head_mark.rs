@@ -15,7 +15,7 @@ pub const HEAD_HEADER: &str = "axolotl-head";
 /// heights does not overflow.
 pub const MAX_HEIGHT: u64 = u64::MAX >> 1;
 
-/// The position of a chain's head. Its text form is `chain.epoch.height`, with `genesis_prefix` in
+/// The position of a chain's head. Its text form is `chain.epoch.height`, with `genesis_hash_prefix` in
 /// hexadecimal.
 ///
 /// Marks are ordered by epoch first. Normally epoch and height grow together. But if an operator
@@ -23,7 +23,7 @@ pub const MAX_HEIGHT: u64 = u64::MAX >> 1;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HeadMark {
     /// The first four bytes of the genesis hash. Marks of different chains are not compared.
-    genesis_prefix: u32,
+    genesis_hash_prefix: u32,
     epoch: u64,
     height: u64,
 }
@@ -33,7 +33,7 @@ impl HeadMark {
     pub fn new(genesis: &Hash, epoch: Epoch, height: Height) -> Self {
         let [a, b, c, d, ..] = genesis.0;
         Self {
-            genesis_prefix: u32::from_be_bytes([a, b, c, d]),
+            genesis_hash_prefix: u32::from_be_bytes([a, b, c, d]),
             epoch: epoch.0,
             height: height.0,
         }
@@ -42,7 +42,7 @@ impl HeadMark {
     /// Returns whether this head is at least as new as `seen`, so that a client that has seen that
     /// mark may be shown this head. A mark of another chain imposes no limit.
     pub fn reaches(&self, seen: &Self) -> bool {
-        self.genesis_prefix != seen.genesis_prefix
+        self.genesis_hash_prefix != seen.genesis_hash_prefix
             || (self.epoch, self.height) >= (seen.epoch, seen.height)
     }
 
@@ -68,13 +68,15 @@ impl HeadMark {
     /// Returns whether this head certainly includes all blocks of `earlier`. That is certain only
     /// within one epoch, because the start of an epoch can discard blocks.
     pub fn extends(&self, earlier: &Self) -> bool {
-        (self.genesis_prefix, self.epoch) == (earlier.genesis_prefix, earlier.epoch)
+        (self.genesis_hash_prefix, self.epoch) == (earlier.genesis_hash_prefix, earlier.epoch)
             && self.height >= earlier.height
     }
 
     /// Returns whether this mark belongs to the chain with this genesis hash.
     pub fn is_of_chain(&self, genesis: &Hash) -> bool {
-        genesis.0.starts_with(&self.genesis_prefix.to_be_bytes())
+        genesis
+            .0
+            .starts_with(&self.genesis_hash_prefix.to_be_bytes())
     }
 
     /// Returns the epoch of the next block.
@@ -93,7 +95,7 @@ impl fmt::Display for HeadMark {
         write!(
             f,
             "{:08x}.{}.{}",
-            self.genesis_prefix, self.epoch, self.height
+            self.genesis_hash_prefix, self.epoch, self.height
         )
     }
 }
@@ -124,7 +126,7 @@ impl FromStr for HeadMark {
         }
 
         Ok(Self {
-            genesis_prefix: u32::from_str_radix(chain, 16).map_err(|_| ParseMarkError)?,
+            genesis_hash_prefix: u32::from_str_radix(chain, 16).map_err(|_| ParseMarkError)?,
             epoch: epoch.parse().map_err(|_| ParseMarkError)?,
             height,
         })

@@ -49,7 +49,7 @@ macro_rules! bounded {
                     return Ok(Self(number));
                 }
                 Err(ParseIdError::TooLarge {
-                    what: $what,
+                    id_kind: $what,
                     number: number.into(),
                     max: $max.into(),
                 })
@@ -107,22 +107,22 @@ impl Height {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParseIdError {
     /// The number is above its bound.
-    #[error("{what}: {number} is above {max}")]
+    #[error("{id_kind}: {number} is above {max}")]
     TooLarge {
         /// Kind of identifier, such as "height".
-        what: &'static str,
+        id_kind: &'static str,
         /// The refused number.
         number: u64,
         /// The highest accepted number.
         max: u64,
     },
     /// The text is not hexadecimal, or has the wrong length.
-    #[error("{what}: expected {digits} hexadecimal digits")]
+    #[error("{id_kind}: expected {expected_digits} hexadecimal digits")]
     Hexadecimal {
         /// Kind of identifier, such as "hash".
-        what: &'static str,
+        id_kind: &'static str,
         /// Number of digits expected.
-        digits: usize,
+        expected_digits: usize,
     },
     /// The text is not a valid [`NodeId`].
     #[error(
@@ -147,8 +147,8 @@ pub(crate) fn parse_hex<const N: usize>(
     let digits = text.strip_prefix("0x").unwrap_or(text);
     let mut bytes = [0; N];
     hex::decode_to_slice(digits, &mut bytes).map_err(|_| ParseIdError::Hexadecimal {
-        what,
-        digits: 2 * N,
+        id_kind: what,
+        expected_digits: 2 * N,
     })?;
     Ok(bytes)
 }
@@ -255,7 +255,7 @@ pub struct ChainRef {
     /// EIP-155 chain id.
     pub id: ChainId,
     /// Hash of the genesis document ([`crate::genesis::GenesisDocument::hash`]).
-    pub genesis: Hash,
+    pub genesis_hash: Hash,
 }
 
 /// Label of a node, such as `node7`. The key is the node's identity; the label is for people.

@@ -65,21 +65,21 @@ pub fn dense_value(text: &[u8]) -> Result<Value, serde_json::Error> {
 /// # Errors
 /// When the text is not JSON.
 pub fn repeated_key(text: &str) -> Result<Option<String>, serde_json::Error> {
-    serde_json::from_str(text).map(|RepeatedKey(path)| path)
+    serde_json::from_str(text).map(|DuplicateJsonKey(path)| path)
 }
 
 /// The result of [`repeated_key`]. It deserialises from any JSON value, and serves as its own
 /// visitor.
 #[derive(Default)]
-struct RepeatedKey(Option<String>);
+struct DuplicateJsonKey(Option<String>);
 
-impl<'de> Deserialize<'de> for RepeatedKey {
+impl<'de> Deserialize<'de> for DuplicateJsonKey {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
         d.deserialize_any(Self::default())
     }
 }
 
-impl<'de> Visitor<'de> for RepeatedKey {
+impl<'de> Visitor<'de> for DuplicateJsonKey {
     type Value = Self;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

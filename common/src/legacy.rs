@@ -7,7 +7,7 @@ use std::io;
 
 use borsh::BorshDeserialize;
 
-use crate::{BlockProof, SignedRecord, recovery::Promises};
+use crate::{FinalityProof, SignedRecord, recovery::RegistryPromises};
 
 /// The encoding of the fields that a legacy record lacks at its end: no appointment (one byte), and
 /// an empty list of approvals (four bytes).
@@ -25,8 +25,8 @@ pub fn decode_record(bytes: &[u8]) -> io::Result<SignedRecord> {
 ///
 /// # Errors
 /// When the bytes are in neither.
-pub fn decode_proof(bytes: &[u8]) -> io::Result<BlockProof> {
-    decode_ending_in_record(bytes, BlockProof::record)
+pub fn decode_proof(bytes: &[u8]) -> io::Result<FinalityProof> {
+    decode_ending_in_record(bytes, FinalityProof::record)
 }
 
 /// Decodes a value whose encoding may end in a signed record, which `record_of` returns. A legacy
@@ -56,14 +56,14 @@ fn decode_ending_in_record<T: BorshDeserialize>(
 ///
 /// # Errors
 /// When the bytes are in neither.
-pub fn decode_promises(bytes: &[u8]) -> io::Result<Promises> {
-    Promises::try_from_slice(bytes).or_else(|error| {
+pub fn decode_promises(bytes: &[u8]) -> io::Result<RegistryPromises> {
+    RegistryPromises::try_from_slice(bytes).or_else(|error| {
         let (accepted_start, promised_ballot) =
             BorshDeserialize::try_from_slice(bytes).map_err(|_| error)?;
-        Ok(Promises {
+        Ok(RegistryPromises {
             accepted_start,
             promised_ballot,
-            ..Promises::default()
+            ..RegistryPromises::default()
         })
     })
 }

@@ -47,23 +47,25 @@ pub mod versions;
 pub mod votes;
 pub mod zone;
 
-pub use authority::{Appointment, Approval, Authorities, Authority, Decision, OfflineKeys};
+pub use authority::{
+    Appointment, ApprovableDecision, Approval, Authority, GenesisAuthorities, OfflineKeys,
+};
 pub use block_ranges::BlockRanges;
 pub use certificate::{CommitCertificate, VoteKind};
-pub use copies::Copies;
+pub use copies::BlockCopies;
 pub use crypto::{KeyPair, KeyPrefix, PublicKey, Signature};
 pub use error_chain::error_chain;
-pub use evidence::Evidence;
+pub use evidence::EquivocationEvidence;
 pub use fault_model::FaultModel;
 pub use forks::{Fork, ForkActivation, ForkChange, ForkSchedule};
 pub use frontier::{Frontier, FrontierGap, FrontierProofs};
 pub use ids::{ChainId, ChainRef, Epoch, Hash, Height, NodeId, ProcessId, Round, VolumeId};
-pub use mandate::Mandate;
+pub use mandate::AuthorityMandate;
 pub use membership::{EpochRecord, Member, SignedRecord, ValidatorSet};
 pub use origin::Origin;
 pub use params::{ChainParams, ParamsChange, ParamsSchedule};
-pub use proof::BlockProof;
+pub use proof::FinalityProof;
 pub use quorum::QuorumRule;
-pub use timelines::{Timeline, Timelines};
-pub use versions::Versions;
+pub use timelines::{Timeline, TimelineAncestry};
+pub use versions::SupportedVersions;
 pub use zone::Zone;

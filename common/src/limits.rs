@@ -16,7 +16,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::{genesis::Timing, membership::MAX_RECORD_BYTES};
+use crate::{genesis::ConsensusTiming, membership::MAX_RECORD_BYTES};
 
 /// Limit on the gas of one transaction under the rules of Osaka (EIP-7825).
 pub const TRANSACTION_GAS_CAP: u64 = 1 << 24;
@@ -99,27 +99,27 @@ pub const LOG_OVERHEAD_BYTES: u64 = 17;
 /// Returns the time that a round has for one execution of its block. The proposer executes the
 /// block while building it, and the other validators after receiving it. Both executions must end
 /// within the longest timeout.
-pub fn execution_budget_ms(timing: &Timing) -> u64 {
+pub fn execution_budget_ms(timing: &ConsensusTiming) -> u64 {
     timing.max_timeout_ms.saturating_sub(EXCHANGE_MS) / 2
 }
 
 /// Returns the gas that the reference machine executes in [`execution_budget_ms`] at its slowest
 /// rate.
-pub fn executable_gas(timing: &Timing) -> u64 {
+pub fn executable_gas(timing: &ConsensusTiming) -> u64 {
     execution_budget_ms(timing).saturating_mul(SLOWEST_GAS_PER_MS)
 }
 
 /// Returns the default gas limit of a new chain with these timeouts: the gas that can be executed
 /// in a round, but at least [`TRANSACTION_GAS_CAP`].
-pub fn default_gas_limit(timing: &Timing) -> u64 {
+pub fn default_gas_limit(timing: &ConsensusTiming) -> u64 {
     executable_gas(timing).clamp(TRANSACTION_GAS_CAP, MAX_DEFAULT_GAS_LIMIT)
 }
 
 /// The warning that a round has too little time to execute the slowest block of a gas limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "gasLimit {gas_limit}: a block of the slowest transactions takes {slowest_ms} ms ({gas_limit} / {} Mgas/s), \
-     and a round leaves {round_ms} ms for it (({max_timeout_ms} - {EXCHANGE_MS}) / 2); blocks will need several \
+    "gasLimit {gas_limit}: a block of the slowest transactions takes {slowest_block_ms} ms ({gas_limit} / {} Mgas/s), \
+     and a round leaves {round_execution_ms} ms for it (({max_timeout_ms} - {EXCHANGE_MS}) / 2); blocks will need several \
      rounds under load; lower gasLimit to {gas_limit_max} or raise axolotl.timing.maxTimeoutMs to {needed_timeout_ms}",
     SLOWEST_GAS_PER_MS / 1_000
 )]
@@ -127,9 +127,9 @@ pub struct SlowBlocksWarning {
     /// The gas limit.
     pub gas_limit: u64,
     /// Execution time of the slowest block, milliseconds.
-    pub slowest_ms: u64,
+    pub slowest_block_ms: u64,
     /// Time that a round has for execution, milliseconds.
-    pub round_ms: u64,
+    pub round_execution_ms: u64,
     /// The chain's longest timeout, milliseconds.
     pub max_timeout_ms: u64,
     /// The largest gas limit for these timeouts.
@@ -142,7 +142,10 @@ pub struct SlowBlocksWarning {
 ///
 /// # Errors
 /// When it cannot. Such a chain works, but slowly under hostile load.
-pub fn check_execution_time(gas_limit: u64, timing: &Timing) -> Result<(), SlowBlocksWarning> {
+pub fn check_execution_time(
+    gas_limit: u64,
+    timing: &ConsensusTiming,
+) -> Result<(), SlowBlocksWarning> {
     let gas_limit_max = executable_gas(timing);
     if gas_limit <= gas_limit_max {
         return Ok(());
@@ -151,8 +154,8 @@ pub fn check_execution_time(gas_limit: u64, timing: &Timing) -> Result<(), SlowB
     let slowest_ms = gas_limit.div_ceil(SLOWEST_GAS_PER_MS);
     Err(SlowBlocksWarning {
         gas_limit,
-        slowest_ms,
-        round_ms: execution_budget_ms(timing),
+        slowest_block_ms: slowest_ms,
+        round_execution_ms: execution_budget_ms(timing),
         max_timeout_ms: timing.max_timeout_ms,
         gas_limit_max,
         needed_timeout_ms: slowest_ms.saturating_mul(2).saturating_add(EXCHANGE_MS),
@@ -173,31 +176,31 @@ pub struct BlockLimits {
 
 /// The size of the largest block record that a chain's limits permit, in bytes for each part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BlockRecordSize {
+pub struct MaxStoredBlockSize {
     /// The encoded block without its epoch record.
-    pub block: u64,
+    pub block_bytes: u64,
     /// The epoch record that the block may carry.
-    pub epoch_record: u64,
+    pub epoch_record_bytes: u64,
     /// The proof that the block is final.
-    pub proof: u64,
+    pub proof_bytes: u64,
     /// Encoded logs.
-    pub logs: u64,
+    pub log_bytes: u64,
     /// Receipts without their logs, and senders.
-    pub receipts: u64,
+    pub receipt_bytes: u64,
     /// Prefix of the record.
-    pub prefix: u64,
+    pub prefix_bytes: u64,
 }
 
-impl BlockRecordSize {
+impl MaxStoredBlockSize {
     /// Returns the sum of all parts.
     pub fn total(&self) -> u64 {
         [
-            self.block,
-            self.epoch_record,
-            self.proof,
-            self.logs,
-            self.receipts,
-            self.prefix,
+            self.block_bytes,
+            self.epoch_record_bytes,
+            self.proof_bytes,
+            self.log_bytes,
+            self.receipt_bytes,
+            self.prefix_bytes,
         ]
         .into_iter()
         .fold(0, u64::saturating_add)
@@ -210,7 +213,7 @@ pub struct UnstorableBlockError {
     /// The chain's limits.
     pub limits: BlockLimits,
     /// Size of the largest block record under these limits.
-    pub largest_record: BlockRecordSize,
+    pub largest_record: MaxStoredBlockSize,
     /// Largest gas limit with the other limits as they are; `None` when there is none.
     pub max_storable_gas_limit: Option<u64>,
 }
@@ -230,12 +233,12 @@ impl std::fmt::Display for UnstorableBlockError {
             f,
             "a block could be decided that no node can store: block {} + epoch record {} + proof {} + logs {} ({logs}) \
              + receipts and senders {} + prefix {} = {} bytes > {MAX_BLOCK_RECORD_BYTES} bytes of a record of the block log; ",
-            size.block,
-            size.epoch_record,
-            size.proof,
-            size.logs,
-            size.receipts,
-            size.prefix,
+            size.block_bytes,
+            size.epoch_record_bytes,
+            size.proof_bytes,
+            size.log_bytes,
+            size.receipt_bytes,
+            size.prefix_bytes,
             size.total(),
         )?;
 
@@ -256,20 +259,20 @@ impl std::fmt::Display for UnstorableBlockError {
 
 impl BlockLimits {
     /// Returns the size of the largest block record that these limits permit.
-    pub fn largest_record(&self) -> BlockRecordSize {
+    pub fn largest_record(&self) -> MaxStoredBlockSize {
         // Logs yield the most stored bytes for their gas, so the worst block spends its gas on them
         // first. It spends the rest on the cheapest transactions, each of which adds a receipt.
         let log_bytes = self.max_encoded_log_bytes();
         let remaining_gas = self.gas_limit - log_bytes * LOG_GAS_PER_BYTE;
         let transaction_count = remaining_gas / MIN_TRANSACTION_GAS + 1;
 
-        BlockRecordSize {
-            block: self.max_block_bytes,
-            epoch_record: (MAX_RECORD_BYTES + RLP_HEAD_BYTES) as u64,
-            proof: MAX_PROOF_BYTES as u64,
-            logs: log_bytes,
-            receipts: transaction_count.saturating_mul(RECEIPT_BYTES),
-            prefix: BLOCK_RECORD_PREFIX_BYTES as u64,
+        MaxStoredBlockSize {
+            block_bytes: self.max_block_bytes,
+            epoch_record_bytes: (MAX_RECORD_BYTES + RLP_HEAD_BYTES) as u64,
+            proof_bytes: MAX_PROOF_BYTES as u64,
+            log_bytes,
+            receipt_bytes: transaction_count.saturating_mul(RECEIPT_BYTES),
+            prefix_bytes: BLOCK_RECORD_PREFIX_BYTES as u64,
         }
     }
 
@@ -300,9 +303,9 @@ impl BlockLimits {
             return None;
         }
 
-        let other_parts = BlockRecordSize {
-            logs: 0,
-            receipts: 0,
+        let other_parts = MaxStoredBlockSize {
+            log_bytes: 0,
+            receipt_bytes: 0,
             ..self.largest_record()
         };
         Some((MAX_BLOCK_RECORD_BYTES as u64).saturating_sub(other_parts.total()))
@@ -312,7 +315,7 @@ impl BlockLimits {
     ///
     /// # Errors
     /// When one cannot. The error has the arithmetic, and the largest gas limit that would fit.
-    pub fn check(&self) -> Result<BlockRecordSize, UnstorableBlockError> {
+    pub fn check(&self) -> Result<MaxStoredBlockSize, UnstorableBlockError> {
         let largest_record = self.largest_record();
         if self.fits_block_log() {
             return Ok(largest_record);
@@ -357,13 +360,16 @@ mod tests {
 
     #[test]
     fn the_default_gas_limit_is_the_gas_that_can_be_executed_in_one_round() {
-        let timing = Timing::default();
+        let timing = ConsensusTiming::default();
         assert_eq!(execution_budget_ms(&timing), 1_200);
         assert_eq!(executable_gas(&timing), DEFAULT_GAS_LIMIT);
         assert_eq!(default_gas_limit(&timing), DEFAULT_GAS_LIMIT);
         assert_eq!(check_execution_time(DEFAULT_GAS_LIMIT, &timing), Ok(()));
         let slow = check_execution_time(DEFAULT_GAS_LIMIT + 1, &timing).unwrap_err();
-        assert_eq!((slow.slowest_ms, slow.round_ms), (1_201, 1_200));
+        assert_eq!(
+            (slow.slowest_block_ms, slow.round_execution_ms),
+            (1_201, 1_200)
+        );
         let slow = check_execution_time(300_000_000, &timing).unwrap_err();
         assert_eq!(
             slow.to_string(),
@@ -371,12 +377,12 @@ mod tests {
              round leaves 1200 ms for it ((3000 - 600) / 2); blocks will need several rounds under load; lower gasLimit \
              to 20400000 or raise axolotl.timing.maxTimeoutMs to 35896"
         );
-        let patient = Timing {
+        let patient = ConsensusTiming {
             max_timeout_ms: slow.needed_timeout_ms,
             ..timing.clone()
         };
         assert_eq!(check_execution_time(300_000_000, &patient), Ok(()));
-        let hasty = Timing {
+        let hasty = ConsensusTiming {
             max_timeout_ms: 1,
             ..timing
         };

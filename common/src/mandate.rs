@@ -16,7 +16,7 @@ use crate::{authority::Authority, ids::Epoch, membership::ValidatorSet, mutant};
 pub struct UnanchoredAppointment {
     authority: Authority,
     /// The first epoch of the owners who made the appointment.
-    owners_since: Epoch,
+    owner_set_epoch: Epoch,
 }
 
 impl UnanchoredAppointment {
@@ -24,7 +24,7 @@ impl UnanchoredAppointment {
     pub fn is_anchored(&self, validators: &ValidatorSet) -> bool {
         validators
             .charter()
-            .is_some_and(|charter| charter.anchored == Some(self.authority))
+            .is_some_and(|charter| charter.anchored_authority == Some(self.authority))
     }
 
     /// Returns whether the appointment has lapsed at a node with these validators.
@@ -33,11 +33,11 @@ impl UnanchoredAppointment {
         let Some(charter) = validators.charter() else {
             return false;
         };
-        let have_owners_changed = charter.owners_since > self.owners_since;
+        let have_owners_changed = charter.owner_set_epoch > self.owner_set_epoch;
 
         // The record that names the new owners is not enough: the appointed registry may still be
         // recovering the block that carries it. Their validators must have decided a block.
-        let has_block_of_new_owners = certified_epoch >= Some(charter.owners_since);
+        let has_block_of_new_owners = certified_epoch >= Some(charter.owner_set_epoch);
 
         have_owners_changed
             && has_block_of_new_owners
@@ -48,15 +48,15 @@ impl UnanchoredAppointment {
 
 /// The authority under which a node last accepted a registry's directive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct Mandate {
+pub struct AuthorityMandate {
     /// Generation of the registry's authority.
-    pub generation: u64,
+    pub authority_generation: u64,
     /// The authority's appointment, if it may still lapse.
     #[borsh(serialize_with = "write_tail", deserialize_with = "read_tail")]
     pub unanchored: Option<UnanchoredAppointment>,
 }
 
-impl Mandate {
+impl AuthorityMandate {
     /// Returns the mandate of an authority that is appointed under these validators.
     pub fn of(authority: Authority, validators: &ValidatorSet) -> Self {
         // Only a generation above the one that the charter anchors can lapse.
@@ -65,11 +65,11 @@ impl Mandate {
             .filter(|charter| charter.generation() < authority.generation)
             .map(|charter| UnanchoredAppointment {
                 authority,
-                owners_since: charter.owners_since,
+                owner_set_epoch: charter.owner_set_epoch,
             });
 
         Self {
-            generation: authority.generation,
+            authority_generation: authority.generation,
             unanchored,
         }
     }
@@ -83,7 +83,7 @@ impl Mandate {
     ) -> u64 {
         match self.unanchored {
             Some(appointment) if appointment.has_lapsed(validators, certified_epoch) => 0,
-            _ => self.generation,
+            _ => self.authority_generation,
         }
     }
 }

@@ -15,10 +15,10 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     check::{
-        MAX_EPOCH_STEP, MembersFault, PlannedFault, check_members, check_pending_record,
-        check_planned, leaves_room_for_recovery,
+        MAX_EPOCH_STEP, PlannedRecordFault, ValidatorListFault, check_members,
+        check_pending_record, check_planned, leaves_room_for_recovery,
     },
-    lineage::{BrokenLineage, changes_owners, follow_owners, follow_records},
+    lineage::{BrokenRecordChain, changes_owners, follow_owners, follow_records},
     moved_seats::MovedSeats,
 };
 use crate::{
@@ -29,13 +29,13 @@ use crate::{
     ids::{ChainRef, Epoch, Hash, Height, NodeId, VolumeId},
     mutant,
     owners::{
-        Charter, MAX_OWNERS, OwnedSeat, Ownership, Tenure, read_with_ownership,
+        MAX_OWNERS, OwnedSeat, OwnersCharter, Ownership, SeatEntitlement, read_with_ownership,
         write_with_ownership,
     },
     params::ParamsChange,
     quorum::QuorumRule,
-    recovery::{Acknowledgement, Handover},
-    short_form::{ShortFormSubject, SignableMessage, SignatureForm},
+    recovery::{DraftAcknowledgement, EpochHandover},
+    short_form::{SignableMessage, SignatureForm, SignedMessageSubject},
 };
 
 /// Limit on a record's borsh encoding. Records do not count towards the size limit of a block.
@@ -140,7 +140,8 @@ pub struct EpochRecord {
     /// The purpose of the record, and how it takes effect.
     pub kind: RecordKind,
     /// Hash of the preceding record; for the genesis, of the genesis document.
-    pub succeeds: Hash,
+    #[serde(rename = "succeeds")]
+    pub predecessor_hash: Hash,
     /// The validators, in the order in which leadership passes from one round to the next.
     pub members: Vec<Member>,
     /// The first block that this epoch votes on is above this height.
@@ -150,7 +151,7 @@ pub struct EpochRecord {
     /// The last block of the lost epoch, with the statements that justify it. Present only in
     /// recovery, forced and restart records. A restart has no statements.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub handover: Option<Box<Handover>>,
+    pub handover: Option<Box<EpochHandover>>,
     /// The owners of the seats; `None` on a chain without owners.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ownership: Option<Box<Ownership>>,
@@ -161,7 +162,7 @@ impl BorshSerialize for EpochRecord {
         let Self {
             number,
             kind,
-            succeeds,
+            predecessor_hash: succeeds,
             members,
             base_height,
             expiry_height,
@@ -186,7 +187,7 @@ impl BorshDeserialize for EpochRecord {
         Ok(Self {
             number,
             kind,
-            succeeds,
+            predecessor_hash: succeeds,
             members,
             base_height,
             expiry_height,
@@ -202,7 +203,7 @@ impl EpochRecord {
         Self {
             number: Epoch(0),
             kind: RecordKind::Genesis,
-            succeeds: chain.genesis,
+            predecessor_hash: chain.genesis_hash,
             members,
             base_height: Height(0),
             expiry_height: None,
@@ -217,7 +218,7 @@ impl EpochRecord {
     }
 
     /// Returns the owners' charter, if the record has one.
-    pub fn charter(&self) -> Option<&Charter> {
+    pub fn charter(&self) -> Option<&OwnersCharter> {
         self.ownership.as_ref()?.charter.as_ref()
     }
 
@@ -229,9 +230,9 @@ impl EpochRecord {
     /// Returns what the authority signs, in the long or the [short form](crate::short_form).
     pub fn signable(&self, chain: &ChainRef) -> SignableMessage {
         SignableMessage {
-            subject: ShortFormSubject::Record(*chain),
-            number: self.number.0,
-            long_form: self.sign_bytes(chain),
+            subject: SignedMessageSubject::Record(*chain),
+            message_number: self.number.0,
+            full_signing_payload: self.sign_bytes(chain),
         }
     }
 
@@ -292,7 +293,7 @@ pub struct SignedRecord {
     /// record's hash does not cover them, so a registry that takes over can sign the same draft
     /// with other acknowledgements.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub acknowledgements: Vec<Acknowledgement>,
+    pub acknowledgements: Vec<DraftAcknowledgement>,
     /// The appointment of the authority that signed, unless that is the one in the genesis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub appointment: Option<Box<Appointment>>,
@@ -304,7 +305,7 @@ pub struct SignedRecord {
 
 impl SignedRecord {
     /// Returns whether this key signed the record. Whether the key is a valid authority is decided
-    /// by [`Authorities::signer`](crate::Authorities::signer).
+    /// by [`GenesisAuthorities::signer`](crate::GenesisAuthorities::signer).
     pub fn verify(&self, chain: &ChainRef, authority: &PublicKey) -> bool {
         self.form(chain, authority).is_some()
     }
@@ -320,7 +321,7 @@ impl SignedRecord {
     pub fn may_have_other_owners(&self, set: &ValidatorSet) -> bool {
         self.appointment.is_some()
             && self.record.ownership.is_some()
-            && self.record.succeeds != set.record_hash()
+            && self.record.predecessor_hash != set.record_hash()
     }
 
     /// Returns whether the record has more approvals or acknowledgements than there can be signers.
@@ -474,7 +475,7 @@ impl ValidatorSet {
     }
 
     /// Returns the owners' charter, if they have one.
-    pub fn charter(&self) -> Option<&Charter> {
+    pub fn charter(&self) -> Option<&OwnersCharter> {
         self.ownership()?.charter.as_ref()
     }
 
@@ -494,7 +495,7 @@ impl ValidatorSet {
     /// Returns whether the key is the placeholder of a vacant seat.
     pub fn is_vacant(&self, key: &PublicKey) -> bool {
         self.seat(key)
-            .is_some_and(|seat| seat.tenure == Tenure::Vacant)
+            .is_some_and(|seat| seat.tenure == SeatEntitlement::Vacant)
     }
 
     /// Returns the validators without the placeholders of vacant seats.

@@ -3,9 +3,9 @@
 //!
 //! - An [`Endorsement`] is an owner's signature that lets a node take one of its seats. A
 //!   [`Revocation`] withdraws it permanently.
-//! - An owner's [`Share`] is its name, its key and the number of its seats.
+//! - An owner's [`OwnerSeatShare`] is its name, its key and the number of its seats.
 //! - A *supermajority* is a group of owners that hold more than two thirds of the seats.
-//! - The [`Charter`] holds further rules that the owners may opt in to.
+//! - The [`OwnersCharter`] holds further rules that the owners may opt in to.
 //!
 //! Every epoch record of a chain with owners lists them in full ([`Ownership`]), so a node that
 //! follows the records from the genesis knows the owners without any state. [`check_succession`]
@@ -28,14 +28,14 @@ use utoipa::ToSchema;
 
 pub(crate) use self::encoding::{read_with_ownership, write_with_ownership};
 pub use self::{
-    charter::{Charter, MAX_BARRED, complete_charter},
-    founders::{Founder, ParseFounderError},
+    charter::{MAX_BARRED, OwnersCharter, complete_charter},
+    founders::{FoundingOwner, ParseFounderError},
     signatures::{Endorsement, Revocation},
     succession::{OwnerFault, check_consent, check_succession, deciding_owners},
 };
 use crate::fault_model::FaultModel;
 use crate::{
-    authority::{Approval, Decision},
+    authority::{ApprovableDecision, Approval},
     crypto::{PublicKey, Signature},
     ids::{ChainRef, Hash, NodeId, VolumeId},
     membership::Member,
@@ -102,8 +102,8 @@ pub struct Owner {
     /// The key with which the owner signs endorsements, revocations and approvals.
     pub key: PublicKey,
     /// Nodes whose endorsements by this key are void, in the order of their revocation.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub revoked: Vec<Revocation>,
+    #[serde(rename = "revoked", default, skip_serializing_if = "Vec::is_empty")]
+    pub node_revocations: Vec<Revocation>,
 }
 
 impl Owner {
@@ -112,13 +112,15 @@ impl Owner {
         Self {
             name,
             key,
-            revoked: Vec::new(),
+            node_revocations: Vec::new(),
         }
     }
 
     /// Returns whether the owner has revoked a node.
     pub fn has_revoked(&self, node: &PublicKey) -> bool {
-        self.revoked.iter().any(|revoked| revoked.node == *node)
+        self.node_revocations
+            .iter()
+            .any(|revoked| revoked.node == *node)
     }
 }
 
@@ -136,7 +138,8 @@ impl Owner {
     ToSchema,
 )]
 #[serde(rename_all = "lowercase")]
-pub enum Tenure {
+#[schema(as = Tenure)]
+pub enum SeatEntitlement {
     /// The member held a seat of this owner in the preceding epoch, or is in the genesis.
     Held,
     /// The member gains the seat. The signature is that of the owner's [`Endorsement`].
@@ -154,18 +157,20 @@ pub struct OwnedSeat {
     /// The owner of the seat.
     pub owner: OwnerName,
     /// The member's right to the seat.
-    pub tenure: Tenure,
+    pub tenure: SeatEntitlement,
 }
 
 /// An owner and the number of its seats.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
-pub struct Share {
+#[schema(as = Share)]
+pub struct OwnerSeatShare {
     /// Name of the owner.
     pub name: OwnerName,
     /// The owner's key.
     pub key: PublicKey,
     /// Number of the owner's seats, vacant ones included.
-    pub seats: usize,
+    #[serde(rename = "seats")]
+    pub seat_count: usize,
 }
 
 /// The owners of an epoch, and their seats.
@@ -182,7 +187,7 @@ pub struct Ownership {
     // The `encoding` module writes this field separately, so that the signed bytes of records
     // without a charter do not change.
     #[borsh(skip)]
-    pub charter: Option<Charter>,
+    pub charter: Option<OwnersCharter>,
 }
 
 impl Ownership {
@@ -202,25 +207,30 @@ impl Ownership {
     }
 
     /// Returns the owners' shares, sorted by name. Changing them needs the owners' consent.
-    pub fn shares(&self) -> Vec<Share> {
-        let share = |owner: &Owner| Share {
+    pub fn shares(&self) -> Vec<OwnerSeatShare> {
+        let share = |owner: &Owner| OwnerSeatShare {
             name: owner.name.clone(),
             key: owner.key,
-            seats: self.seats_of(&owner.name),
+            seat_count: self.seats_of(&owner.name),
         };
-        let mut shares: Vec<Share> = self.owners.iter().map(share).collect();
+        let mut shares: Vec<OwnerSeatShare> = self.owners.iter().map(share).collect();
         shares.sort();
         shares
     }
 
     /// Returns the number of revoked nodes.
     pub fn revocation_count(&self) -> usize {
-        self.owners.iter().map(|owner| owner.revoked.len()).sum()
+        self.owners
+            .iter()
+            .map(|owner| owner.node_revocations.len())
+            .sum()
     }
 
     /// Returns the node keys that the charter bars.
     pub fn barred(&self) -> impl Iterator<Item = &PublicKey> {
-        self.charter.iter().flat_map(|charter| &charter.barred)
+        self.charter
+            .iter()
+            .flat_map(|charter| &charter.barred_node_keys)
     }
 
     /// Returns whether a node is barred, either by the charter or by a revocation of `last_owner`,
@@ -254,13 +264,13 @@ impl Ownership {
     }
 
     /// Returns the ownership for a next epoch with the same members, in which every occupied seat
-    /// is [`Tenure::Held`].
+    /// is [`SeatEntitlement::Held`].
     #[must_use]
     pub fn for_next_epoch(&self) -> Self {
         let mut next = self.clone();
         for seat in &mut next.seats {
-            if seat.tenure != Tenure::Vacant {
-                seat.tenure = Tenure::Held;
+            if seat.tenure != SeatEntitlement::Vacant {
+                seat.tenure = SeatEntitlement::Held;
             }
         }
         next
@@ -280,7 +290,7 @@ impl Ownership {
     pub fn check_approvals(
         &self,
         chain: &ChainRef,
-        decision: &Decision,
+        decision: &ApprovableDecision,
         approvals: &[Approval],
     ) -> Result<(), OwnerFault> {
         let has_approved = |owner: &&Owner| {
@@ -299,8 +309,8 @@ impl Ownership {
         let needed = self.supermajority();
         if approving_seats < needed {
             return Err(OwnerFault::NotApproved {
-                have: approving_seats,
-                needed,
+                approving_seats,
+                required_seats: needed,
             });
         }
         Ok(())
@@ -320,7 +330,12 @@ impl Ownership {
         // those would then count as the owner's approvals.
         let mut used_keys: BTreeSet<_> = members.iter().map(|member| member.public_key).collect();
         let mut owner_names = BTreeSet::new();
-        for Owner { name, key, revoked } in &self.owners {
+        for Owner {
+            name,
+            key,
+            node_revocations: revoked,
+        } in &self.owners
+        {
             // Borsh decodes any string as a name, so the syntax of the name is checked here.
             if name.0.as_str().parse::<NodeId>().is_err() {
                 return Err(OwnerFault::Name);

@@ -21,13 +21,13 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use self::{
-    administrators::{Administrators, MAX_ADMINISTRATORS},
-    check::{FixedParams, ParamsFault, ParamsWarning},
+    administrators::{AdministratorChanges, MAX_ADMINISTRATORS},
+    check::{GenesisOnlyParams, ParamsFault, ParamsWarning},
     schedule::{ParamsChange, ParamsRequest, ParamsSchedule, ScheduledParams},
-    values::{AccountAddress, FeeMultiple, ParseFeeMultipleError, Wei},
+    values::{AccountAddress, MaxBaseFeeMultiple, ParseFeeMultipleError, Wei},
 };
 use crate::{
-    genesis::{DEFAULT_BASE_FEE_FLOOR, DEFAULT_MAX_BLOCK_BYTES, GenesisDocument, Timing},
+    genesis::{ConsensusTiming, DEFAULT_BASE_FEE_FLOOR, DEFAULT_MAX_BLOCK_BYTES, GenesisDocument},
     limits::{DEFAULT_GAS_LIMIT, DEFAULT_MAX_CODE_BYTES, DEFAULT_MAX_TRANSACTION_BYTES},
     short_form::SHORT_FORM_VERSION,
 };
@@ -63,7 +63,8 @@ pub struct ChainParams {
     /// Ether that each block creates for its `miner`.
     pub block_reward: Wei,
     /// Whether senders and deployers need a role.
-    pub permissions: bool,
+    #[serde(rename = "permissions")]
+    pub requires_account_roles: bool,
     /// Whether the authority signs the short form of records and directives.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub short_signatures: bool,
@@ -71,7 +72,7 @@ pub struct ChainParams {
 
 impl Default for ChainParams {
     fn default() -> Self {
-        let timing = Timing::default();
+        let timing = ConsensusTiming::default();
         Self {
             gas_limit: DEFAULT_GAS_LIMIT,
             max_block_bytes: DEFAULT_MAX_BLOCK_BYTES,
@@ -83,7 +84,7 @@ impl Default for ChainParams {
             empty_block_interval_ms: timing.empty_block_interval_ms,
             fee_recipient: None,
             block_reward: Wei(0),
-            permissions: false,
+            requires_account_roles: false,
             short_signatures: false,
         }
     }
@@ -115,7 +116,7 @@ impl ChainParams {
             empty_block_interval_ms: axolotl.timing.empty_block_interval_ms,
             fee_recipient: axolotl.fee_recipient.and_then(AccountAddress::non_zero),
             block_reward: axolotl.block_reward.unwrap_or_default(),
-            permissions: axolotl.permissions,
+            requires_account_roles: axolotl.requires_account_roles,
             short_signatures: axolotl.short_signatures,
         }
     }
@@ -145,7 +146,8 @@ impl ChainParams {
                 .fee_recipient
                 .map_or(self.fee_recipient, AccountAddress::non_zero),
             block_reward: new.block_reward.unwrap_or(self.block_reward),
-            permissions: self.permissions || new.administrator_changes().is_some(),
+            requires_account_roles: self.requires_account_roles
+                || new.administrator_changes().is_some(),
             short_signatures: self.short_signatures || new.short_signatures,
         }
     }
@@ -171,8 +173,8 @@ impl ChainParams {
     }
 
     /// Returns the timing of the genesis, with its block intervals replaced by these parameters.
-    pub fn timing(&self, genesis_timing: &Timing) -> Timing {
-        Timing {
+    pub fn timing(&self, genesis_timing: &ConsensusTiming) -> ConsensusTiming {
+        ConsensusTiming {
             min_block_interval_ms: self.min_block_interval_ms,
             empty_block_interval_ms: self.empty_block_interval_ms,
             ..genesis_timing.clone()
@@ -199,7 +201,7 @@ impl ChainParams {
 
         // An update cannot express that a switch is off, so the switches are formatted here.
         let on_or_off = |is_on| if is_on { "on" } else { "off" }.to_owned();
-        entries.push((Param::Permissions, on_or_off(self.permissions)));
+        entries.push((Param::Permissions, on_or_off(self.requires_account_roles)));
         entries.push((Param::ShortSignatures, on_or_off(self.short_signatures)));
         entries
     }
@@ -248,7 +250,7 @@ pub enum Param {
     FeeRecipient,
     /// See [`ChainParams::block_reward`].
     BlockReward,
-    /// See [`ChainParams::permissions`].
+    /// See [`ChainParams::requires_account_roles`].
     Permissions,
     /// See [`ChainParams::short_signatures`].
     ShortSignatures,
@@ -310,7 +312,7 @@ pub struct ParamsUpdate {
     /// precedence over `permissions_administrator`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[borsh(skip)]
-    pub administrators: Option<Administrators>,
+    pub administrators: Option<AdministratorChanges>,
     /// Switches short signatures on, permanently.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[borsh(skip)]
@@ -327,8 +329,8 @@ impl ParamsUpdate {
     }
 
     /// Returns the update's change of administrators, from whichever of the two fields is set.
-    pub fn administrator_changes(&self) -> Option<Administrators> {
-        let grant_only = |account| Administrators {
+    pub fn administrator_changes(&self) -> Option<AdministratorChanges> {
+        let grant_only = |account| AdministratorChanges {
             grant: vec![account],
             revoke: Vec::new(),
         };

@@ -11,14 +11,14 @@ use crate::{
 /// Proof that a block is final. It is stored beside the block and not in it, because nodes may hold
 /// different proofs for the same block.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub enum BlockProof {
+pub enum FinalityProof {
     /// A quorum of validators has precommitted the block.
     Certificate(CommitCertificate),
     /// The block was adopted: it is the base of this recovery or forced record.
     Record(Box<SignedRecord>),
 }
 
-impl BlockProof {
+impl FinalityProof {
     /// Returns the height of the block.
     pub fn height(&self) -> Height {
         match self {
@@ -36,7 +36,7 @@ impl BlockProof {
                 .record
                 .handover
                 .as_ref()
-                .map(|handover| handover.base),
+                .map(|handover| handover.base_block_hash),
         }
     }
 
@@ -65,7 +65,7 @@ impl BlockProof {
     }
 }
 
-impl From<CommitCertificate> for BlockProof {
+impl From<CommitCertificate> for FinalityProof {
     fn from(certificate: CommitCertificate) -> Self {
         Self::Certificate(certificate)
     }

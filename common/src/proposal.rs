@@ -7,13 +7,13 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    authority::{Appointment, Approval, Decision, OfflineKeys},
+    authority::{Appointment, ApprovableDecision, Approval, OfflineKeys},
     crypto::PublicKey,
     fault_model::FaultModel,
     forks::ForkChange,
     ids::ChainRef,
     membership::{EpochRecord, Member, RecordKind, SignedRecord, ValidatorSet},
-    owners::{Charter, Ownership, Share, deciding_owners},
+    owners::{OwnerSeatShare, OwnersCharter, Ownership, deciding_owners},
     params::ParamsChange,
     text::printable,
 };
@@ -25,7 +25,7 @@ pub enum ProposedChange {
     /// A change of the owners, their seats or their charter.
     Owners {
         /// The shares afterwards.
-        shares: Vec<Share>,
+        shares: Vec<OwnerSeatShare>,
         /// The fault model afterwards.
         fault_model: Option<FaultModel>,
     },
@@ -78,13 +78,13 @@ pub fn approvers(
             let highest_survivor = record
                 .handover
                 .iter()
-                .flat_map(|handover| &handover.statements)
+                .flat_map(|handover| &handover.seal_statements)
                 .max_by_key(|survivor| survivor.statement.head);
             let epoch =
-                highest_survivor.map_or(old.epoch(), |survivor| survivor.statement.governing);
-            Decision::DataLoss { epoch }
+                highest_survivor.map_or(old.epoch(), |survivor| survivor.statement.governing_epoch);
+            ApprovableDecision::DataLoss { lost_epoch: epoch }
         }
-        _ => Decision::Record {
+        _ => ApprovableDecision::Record {
             hash: record.hash(chain),
         },
     };
@@ -126,7 +126,7 @@ pub fn appointment_approvers(
 fn approving_owners(
     chain: &ChainRef,
     ownership: Option<&Ownership>,
-    decision: &Decision,
+    decision: &ApprovableDecision,
     approvals: &[Approval],
 ) -> Vec<String> {
     ownership
@@ -140,7 +140,7 @@ fn approving_owners(
 fn approving_offline_keys(
     chain: &ChainRef,
     offline: Option<&OfflineKeys>,
-    decision: &Decision,
+    decision: &ApprovableDecision,
     approvals: &[Approval],
 ) -> Vec<String> {
     offline
@@ -155,7 +155,7 @@ fn approving_offline_keys(
 fn has_approved(
     chain: &ChainRef,
     key: &PublicKey,
-    decision: &Decision,
+    decision: &ApprovableDecision,
     approvals: &[Approval],
 ) -> bool {
     approvals
@@ -213,7 +213,7 @@ fn describe_members(old: &[Member], new: &[Member]) -> Vec<String> {
     parts
 }
 
-fn describe_shares(old: &[Share], new: &[Share]) -> Vec<String> {
+fn describe_shares(old: &[OwnerSeatShare], new: &[OwnerSeatShare]) -> Vec<String> {
     let mut parts = Vec::new();
 
     for old_share in old {
@@ -223,7 +223,12 @@ fn describe_shares(old: &[Share], new: &[Share]) -> Vec<String> {
         }
     }
 
-    for Share { name, key, seats } in new {
+    for OwnerSeatShare {
+        name,
+        key,
+        seat_count: seats,
+    } in new
+    {
         let Some(old_share) = old.iter().find(|share| share.name == *name) else {
             parts.push(format!("add owner {name} (seats: {seats})"));
             continue;
@@ -231,15 +236,18 @@ fn describe_shares(old: &[Share], new: &[Share]) -> Vec<String> {
         if old_share.key != *key {
             parts.push(format!("key of {name}: {} -> {key}", old_share.key));
         }
-        if old_share.seats != *seats {
-            parts.push(format!("seats of {name}: {} -> {seats}", old_share.seats));
+        if old_share.seat_count != *seats {
+            parts.push(format!(
+                "seats of {name}: {} -> {seats}",
+                old_share.seat_count
+            ));
         }
     }
     parts
 }
 
 /// Describes the changes of the fault model and of the anchored authority.
-fn describe_charter(old: Option<&Charter>, new: &Charter) -> Vec<String> {
+fn describe_charter(old: Option<&OwnersCharter>, new: &OwnersCharter) -> Vec<String> {
     let mut parts = Vec::new();
 
     let model = new.fault_model;
@@ -251,8 +259,8 @@ fn describe_charter(old: Option<&Charter>, new: &Charter) -> Vec<String> {
         Some(_) => {}
     }
 
-    let old_authority = old.and_then(|old| old.anchored);
-    if let Some(authority) = new.anchored
+    let old_authority = old.and_then(|old| old.anchored_authority);
+    if let Some(authority) = new.anchored_authority
         && old_authority != Some(authority)
     {
         parts.push(format!(

@@ -14,16 +14,16 @@ use utoipa::ToSchema;
 
 pub use self::{
     backups::{
-        ArchiveEnd, ArchiveProgress, ArchiveReceipt, ArchiveStatus, ArchivedBlock, BLOCKS_PATH,
-        BackupFailure, BackupSource, BackupStatus, BackupSuccess, BackupSummary, CPU_PERCENT_RANGE,
-        DEFAULT_CPU_PERCENT, DisownRequest, KnownArchive, RegistryBackupRequest, SNAPSHOT_PATH,
-        SNAPSHOT_TICKET_HEADER, SnapshotTicket, VerifiedBlock,
+        ArchiveEnd, ArchiveProgress, ArchiveProgressResponse, ArchiveStatus, ArchivedBlock,
+        BLOCKS_PATH, BackupFailure, BackupSource, BackupStatus, BackupSuccess, BackupSummary,
+        CPU_PERCENT_RANGE, DEFAULT_CPU_PERCENT, DisownRequest, KnownArchive, RegistryBackupRequest,
+        SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER, SnapshotReadTicket, VerifiedBlock,
     },
-    catch_up::CatchUp,
-    changes::{ChangeReport, RecordReview, SeatReport},
+    catch_up::CatchUpProgress,
+    changes::{PendingRecordReport, RecordReview, SeatReport},
     commits::CommitReport,
     conditions::{CheckLevel, HealthCondition, Severity},
-    data::KeptDataStatus,
+    data::RemovedNodeDataStatus,
     directives::{
         ControlAnswer, Directive, MAX_DIRECTIVE_NUMBER, MAX_LISTED_PEERS, MAX_OWNER_CHANGES_BYTES,
         MAX_PEER_ADDRESS_BYTES, MAX_PEER_ADDRESSES, MAX_PEERS_DIRECTIVE_BYTES, PeerEntry,
@@ -32,8 +32,9 @@ pub use self::{
     failure::ConsensusFailure,
     frontier::{FrontierRequest, FrontierResponse},
     history::{
-        DataBudget, HISTORY_OFFERS_PATH, HistoryFloor, HistoryLoss, HistoryOffer, HistoryReport,
-        HistoryWork, MAX_HISTORY_ANSWER_BYTES, RelayedRequest, StateReport,
+        DataBudget, HISTORY_OFFERS_PATH, HistoryFloor, HistoryLoss, HistoryOffer,
+        HistoryOfferResponse, HistoryReport, MAX_HISTORY_ANSWER_BYTES, RelayedBlockRequest,
+        StateHistoryReport,
     },
     incidents::{
         ClientImpact, Incident, IncidentStage, IncidentStep, IncidentsResponse, Resolution,
@@ -43,44 +44,47 @@ pub use self::{
         MaintenanceStatus,
     },
     node_list::{NodeList, NodeRoute},
-    notice::{Coded, Notice},
+    notice::{CodedNotice, Notice},
     observers::ObserverStatus,
     operator::{PlanResponse, ScaleRequest},
     owners::{EndorsementRequest, OwnerChange, OwnerStatus},
     params::{ParamsStatus, PendingParams},
-    problem::{Problem, RefusalProof, hold_sign_bytes, refusal_sign_bytes},
-    proposals::{NO_LIVE_QUORUM, PastChange, ProposalReport, ProposalState, ProposalStatus},
+    problem::{Problem, SignedStopOrHoldOrder, hold_sign_bytes, refusal_sign_bytes},
+    proposals::{
+        GovernanceProposalReport, GovernanceProposalState, GovernanceProposalStatus,
+        NO_LIVE_QUORUM, PastEpochChange,
+    },
     readiness::{
-        AWAITING_HEARTBEATS, HALTED, HUNG, Halt, NodeLoss, Readiness, STORE_DEGRADED,
-        UNFIT_CONFLICT, UNFIT_OLD_COPY, ZONE_AT_RISK,
+        AWAITING_HEARTBEATS, ChainHalt, HALTED, HUNG, HealingReadiness, NodeLossForecast,
+        STORE_DEGRADED, UNFIT_CONFLICT, UNFIT_OLD_COPY, ZONE_AT_RISK,
     },
     recovery::{RecoverRequest, RecoveryPhase, RecoveryStatus},
-    resources::{Finality, ReadLoad, Resources},
+    resources::{FinalityLatency, NodeResourceUsage, ReadLoad},
     runtime_info::RuntimeInfo,
-    samples::{ChainSeries, NodeSeries, SampleRange, SamplesResponse},
+    samples::{ChainSeries, NodeSeries, SampleTimeRange, TimeSeriesResponse},
     self_status::NodeSelfStatus,
     spares::{MAX_SPARES, SpareStatus},
     tokens::{MAX_TOKEN_LIFETIME_S, TokenIssued, TokenRequest, TokenStatus, TokensResponse},
     upgrades::{DEFAULT_NODE_TIMEOUT_S, UpgradePhase, UpgradeRequest, UpgradeStatus},
     votes::{
-        LatencyReport, ProposalFaultReport, ProposalFaults, SILENT_AFTER, SILENT_HEIGHTS, Symptom,
-        SymptomCode, VoteReport,
+        BlockProposalFaultReport, LatencyReport, NodeSymptom, ReportedBlockProposalFaults,
+        SILENT_AFTER, SILENT_HEIGHTS, SymptomCode, VoteReport,
     },
-    zones::{ZoneLoss, ZoneStatus, ZonesStatus},
+    zones::{ZoneLossEffect, ZoneStatus, ZonesStatus},
 };
 use crate::fault_model::FaultModel;
 use crate::{
     BlockRanges, FrontierProofs,
     certificate::CommitCertificate,
     crypto::PublicKey,
-    evidence::Evidence,
+    evidence::EquivocationEvidence,
     forks::ForkSchedule,
     ids::{Epoch, Hash, Height, NodeId, ProcessId, VolumeId},
     membership::{MAX_DRAFT_BYTES, MAX_RECORD_BYTES, SignedRecord},
     origin::Origin,
     owners::OwnerName,
     params::ParamsSchedule,
-    versions::Versions,
+    versions::SupportedVersions,
     zone::Zone,
 };
 
@@ -172,8 +176,8 @@ pub struct RegisterRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_id: Option<NodeId>,
     /// Whether the node asks to be the first validator in the genesis.
-    #[serde(default)]
-    pub is_leader: bool,
+    #[serde(rename = "is_leader", default)]
+    pub wants_first_seat: bool,
     /// `validator` if the node may become a validator, otherwise `observer`.
     #[serde(default)]
     pub role: Role,
@@ -200,7 +204,7 @@ pub struct RegisterRequest {
     pub zone: Option<Zone>,
     /// Versions of the protocol and of the data formats that the node supports.
     #[serde(default)]
-    pub versions: Versions,
+    pub versions: SupportedVersions,
     /// Epoch of the node's next block. Absent if the node has no chain yet, or runs an earlier
     /// release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -223,8 +227,8 @@ pub struct RegisterResponse {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub genesis_hash: Option<Hash>,
     /// How many more nodes must register before the genesis can be formed.
-    #[serde(default)]
-    pub waiting_for: usize,
+    #[serde(rename = "waiting_for", default)]
+    pub registrations_missing: usize,
     /// The outcome as text for people, such as "welcome back; waiting for 2 more nodes".
     #[serde(deserialize_with = "crate::text::read")]
     pub message: String,
@@ -242,16 +246,16 @@ pub struct RegisterResponse {
     pub certificate: Option<Box<CommitCertificate>>,
     /// Whether the registry has just started, and may still find a higher certificate in its backup
     /// archive.
-    #[serde(default)]
-    pub reads_archive: bool,
+    #[serde(rename = "reads_archive", default)]
+    pub is_registry_reading_archive: bool,
     /// Proofs of how far the chain came in the epochs in which the node has or had a seat, starting
     /// with the node's current epoch.
     #[serde(default, skip_serializing_if = "FrontierProofs::is_empty")]
     pub proofs: FrontierProofs,
     /// A signed order not to vote, for a validator that is starting. Present if a restart of the
     /// chain, or the backup archive, shows that the node's epoch has ended.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub hold: Option<Box<RefusalProof>>,
+    #[serde(rename = "hold", default, skip_serializing_if = "Option::is_none")]
+    pub order_not_to_vote: Option<Box<SignedStopOrHoldOrder>>,
 }
 
 /// One node in `GET /discover`.
@@ -294,36 +298,38 @@ pub struct Heartbeat {
     /// How often a node has been started on this data directory.
     pub incarnation: u64,
     /// Sequence number, which grows with each heartbeat of one incarnation.
-    pub seq: u64,
+    #[serde(rename = "seq")]
+    pub sequence_number: u64,
     /// Height of the node's head block.
     pub height: Height,
     /// The node holds every block from this height up to its head, except for `gaps`.
-    #[serde(default)]
-    pub oldest: Height,
+    #[serde(rename = "oldest", default)]
+    pub oldest_block: Height,
     /// Epoch of the node's next block.
     pub epoch: Epoch,
     /// Hash of the record that defines `epoch`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub record: Option<Hash>,
+    #[serde(rename = "record", default, skip_serializing_if = "Option::is_none")]
+    pub epoch_record_hash: Option<Hash>,
     /// The validator that built the head block, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<PublicKey>,
     /// Number of transactions in the node's pool.
     pub tx_pool_size: usize,
     /// Number of connected peers.
-    pub peers: usize,
+    #[serde(rename = "peers")]
+    pub peer_count: usize,
     /// Keys of peers that answered a ping within 5 s.
-    #[serde(default)]
-    pub reachable: Vec<PublicKey>,
+    #[serde(rename = "reachable", default)]
+    pub reachable_peers: Vec<PublicKey>,
     /// Whether the node is behind and fetching blocks.
     #[serde(default)]
     pub syncing: bool,
     /// Progress of state sync, block sync or backfill, while one of them runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub catching_up: Option<CatchUp>,
+    pub catching_up: Option<CatchUpProgress>,
     /// The node's use of CPU, memory and disk. Absent if the node cannot measure it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub resources: Option<Resources>,
+    pub resources: Option<NodeResourceUsage>,
     /// Time since the node last committed a block by votes rather than by sync. Absent if it has
     /// not done so since it started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -337,11 +343,11 @@ pub struct Heartbeat {
     #[serde(default)]
     pub voting: bool,
     /// Why the node must never vote from this data directory. Absent if it may vote.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unfit: Option<Notice>,
+    #[serde(rename = "unfit", default, skip_serializing_if = "Option::is_none")]
+    pub unfit_reason: Option<Notice>,
     /// The node has irreversibly stopped voting in this epoch and all earlier ones.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub sealed: Option<Epoch>,
+    #[serde(rename = "sealed", default, skip_serializing_if = "Option::is_none")]
+    pub sealed_epoch: Option<Epoch>,
     /// The votes that the node has received from each validator of `epoch`. Limited to the largest
     /// size of a validator set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -349,11 +355,11 @@ pub struct Heartbeat {
     /// Block proposals that the node could not vote for, by proposer. Limited to the largest size
     /// of a validator set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub proposal_faults: Vec<ProposalFaultReport>,
+    pub proposal_faults: Vec<BlockProposalFaultReport>,
     /// Proofs that validators signed conflicting messages, one per validator. Limited to the
     /// largest size of a validator set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub evidence: Vec<Evidence>,
+    pub evidence: Vec<EquivocationEvidence>,
     /// Number of pooled transactions that wait behind a nonce gap. Included in `tx_pool_size`.
     #[serde(default)]
     pub tx_pool_queued: usize,
@@ -361,8 +367,8 @@ pub struct Heartbeat {
     #[serde(default)]
     pub data_lost: bool,
     /// Whether the node is an archive node: it keeps the state of every block since the genesis.
-    #[serde(default)]
-    pub archive: bool,
+    #[serde(rename = "archive", default)]
+    pub is_archive_node: bool,
     /// How the node retains blocks. Absent if the node cannot promise to keep every block, because
     /// it has `HISTORY_BLOCKS` set or runs an earlier release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -372,51 +378,60 @@ pub struct Heartbeat {
     pub params: Option<Box<ParamsSchedule>>,
     /// The governance proposal that the node holds and that no block carries yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub proposal: Option<Box<ProposalReport>>,
+    pub proposal: Option<Box<GovernanceProposalReport>>,
     /// Base fee of the head block, in wei.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base_fee: Option<u64>,
     /// The node has copied the transaction pools of the validators that left up to this epoch.
     /// Absent if the node's release does not copy pools.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub pool_epoch: Option<Epoch>,
+    #[serde(
+        rename = "pool_epoch",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub txpool_synced_epoch: Option<Epoch>,
     /// The range of historical state that the node has. Absent if the node runs an earlier release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub state: Option<StateReport>,
+    pub state: Option<StateHistoryReport>,
     /// Commit certificate of the head block, if votes decided that block.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<Box<CommitCertificate>>,
     /// Timestamp of the head block, in seconds since 1970.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub timestamp: Option<u64>,
+    #[serde(rename = "timestamp", default, skip_serializing_if = "Option::is_none")]
+    pub head_timestamp: Option<u64>,
     /// Present while a stored block is damaged or lost, and for an hour after damage was found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub damage: Option<DamageReport>,
     /// A halt of the chain that has just ended, reported in case the registry was down during it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub past_halt: Option<Box<Halt>>,
+    #[serde(rename = "past_halt", default, skip_serializing_if = "Option::is_none")]
+    pub recently_ended_halt: Option<Box<ChainHalt>>,
     /// When the node's TLS certificate expires, in seconds since 1970. Present once the certificate
     /// is due for renewal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls_expiry: Option<u64>,
     /// The last commit certificate of each epoch that the registry asked for in `wanted_ends`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub epoch_ends: Vec<CommitCertificate>,
+    #[serde(rename = "epoch_ends", default, skip_serializing_if = "Vec::is_empty")]
+    pub epoch_end_certificates: Vec<CommitCertificate>,
     /// The lowest block that the node is configured to hold. Absent if the node runs an earlier
     /// release.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub floor: Option<Height>,
+    #[serde(rename = "floor", default, skip_serializing_if = "Option::is_none")]
+    pub configured_oldest_block: Option<Height>,
     /// The blocks from `oldest` on that are damaged or lack their receipts. The ranges may also
     /// cover intact blocks between those.
-    #[serde(default, skip_serializing_if = "BlockRanges::is_empty")]
-    pub gaps: BlockRanges,
+    #[serde(
+        rename = "gaps",
+        default,
+        skip_serializing_if = "BlockRanges::is_empty"
+    )]
+    pub damaged_block_ranges: BlockRanges,
 }
 
 /// Damage to the blocks that a node stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DamageReport {
     /// The lowest block that is not repaired yet; `null` if all are repaired.
-    pub block: Option<Height>,
+    #[serde(rename = "block")]
+    pub lowest_unrepaired_block: Option<Height>,
 }
 
 /// Answer to a heartbeat, or to a request for a node's health.
@@ -425,7 +440,8 @@ pub struct HealthResponse {
     /// Label of the node.
     pub node_id: NodeId,
     /// Whether the call counted as a heartbeat.
-    pub counted: bool,
+    #[serde(rename = "counted")]
+    pub counted_as_heartbeat: bool,
     /// State of the node, as the registry sees it.
     pub state: NodeState,
     /// Time of the node's last heartbeat, RFC 3339.
@@ -448,19 +464,19 @@ pub struct HealthResponse {
     #[serde(default, skip_serializing_if = "FrontierProofs::is_empty")]
     pub proofs: FrontierProofs,
     /// Whether a validator that received a `hold` at its start must still not vote.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub held: bool,
+    #[serde(rename = "held", default, skip_serializing_if = "std::ops::Not::not")]
+    pub must_keep_holding_votes: bool,
     /// Ended epochs whose last commit certificate the registry lacks. The node sends those that it
     /// has in the `epoch_ends` of its heartbeats.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub wanted_ends: Vec<Epoch>,
+    #[serde(rename = "wanted_ends", default, skip_serializing_if = "Vec::is_empty")]
+    pub epochs_lacking_end_certificate: Vec<Epoch>,
     /// Processes that serve old blocks from a backup or from a stopped node's data. The node may
     /// fetch blocks from them.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub readers: Vec<HistoryOffer>,
+    #[serde(rename = "readers", default, skip_serializing_if = "Vec::is_empty")]
+    pub history_offers: Vec<HistoryOffer>,
     /// Nodes that may get a seat and have not caught up. Their state sync is served first.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub joining: Vec<PublicKey>,
+    #[serde(rename = "joining", default, skip_serializing_if = "Vec::is_empty")]
+    pub joining_nodes: Vec<PublicKey>,
 }
 
 /// One node in `GET /status`. The first eight fields are named as in the original system, whose
@@ -503,27 +519,32 @@ pub struct NodeStatus {
     pub state: NodeState,
     /// Why the node is in this state, as text for people. Absent if there is nothing to explain.
     #[serde(
+        rename = "detail",
         default,
         skip_serializing_if = "Option::is_none",
         deserialize_with = "crate::text::read_option"
     )]
-    pub detail: Option<String>,
+    pub state_explanation: Option<String>,
     /// Stable code of the reason in `detail`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reason: Option<String>,
+    #[serde(rename = "reason", default, skip_serializing_if = "Option::is_none")]
+    pub state_reason_code: Option<String>,
     /// Details of `reason`, for programs. Absent if the code has none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(
+        rename = "reason_data",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
     #[schema(value_type = Option<Object>)]
-    pub reason_data: Option<serde_json::Value>,
+    pub state_reason_data: Option<serde_json::Value>,
     /// Whether the node votes in the epoch in force: it reports that it does, and the other
     /// validators receive its votes.
     pub voting: bool,
     /// Progress of state sync, block sync or backfill, while one of them runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub catching_up: Option<CatchUp>,
+    pub catching_up: Option<CatchUpProgress>,
     /// The node's use of CPU, memory and disk, as of its last heartbeat.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub resources: Option<Resources>,
+    pub resources: Option<NodeResourceUsage>,
     /// Seconds until the space for the node's data is used up, estimated from the trend of the last
     /// hours. Absent if the free space is not shrinking.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -536,19 +557,20 @@ pub struct NodeStatus {
     pub oldest_block: Height,
     /// Whether the node is designated to keep every block, so that other nodes may prune to their
     /// `DATA_BUDGET`.
-    #[serde(default)]
-    pub full_copy: bool,
+    #[serde(rename = "full_copy", default)]
+    pub keeps_every_block: bool,
     /// A fault that the node has although its heartbeats arrive on time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub symptom: Option<Symptom>,
+    pub symptom: Option<NodeSymptom>,
     /// The node's block proposals that other validators could not vote for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub proposal_faults: Option<ProposalFaults>,
+    pub proposal_faults: Option<ReportedBlockProposalFaults>,
     /// Number of connected peers.
-    pub peers: usize,
+    #[serde(rename = "peers")]
+    pub peer_count: usize,
     /// Healthy validators that this validator cannot reach, as of its last heartbeat.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub unreached: Vec<NodeId>,
+    #[serde(rename = "unreached", default, skip_serializing_if = "Vec::is_empty")]
+    pub unreachable_validators: Vec<NodeId>,
     /// How often a node has been started on this data directory.
     pub incarnation: u64,
     /// Version of the node's software.
@@ -559,7 +581,7 @@ pub struct NodeStatus {
     pub zone: Option<Zone>,
     /// Versions of the protocol and of the data formats that the node supports.
     #[serde(default)]
-    pub versions: Versions,
+    pub versions: SupportedVersions,
     /// The owner whose seat the node holds, or who has endorsed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<OwnerName>,
@@ -606,7 +628,7 @@ pub struct StatusResponse {
     pub params: Option<Box<ParamsStatus>>,
     /// The latest proposals to change owners, parameters or forks, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub proposals: Vec<ProposalStatus>,
+    pub proposals: Vec<GovernanceProposalStatus>,
     /// The fault model that validators enforce. Absent unless the owners have a charter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault_model: Option<FaultModel>,
@@ -624,7 +646,8 @@ pub struct StatusResponse {
     /// Progress of the recovery, while the quorum is lost.
     pub recovery: Option<RecoveryStatus>,
     /// `token` if a new node needs a token to register, otherwise `open`.
-    pub registration: String,
+    #[serde(rename = "registration")]
+    pub registration_mode: String,
     /// Hash of the genesis document, once it is formed.
     pub genesis_hash: Option<Hash>,
     /// Chain id, once the genesis is formed.
@@ -633,7 +656,8 @@ pub struct StatusResponse {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authority: Option<crate::Authority>,
     /// Which nodes are still missing, while the genesis is not formed yet.
-    pub forming: Option<Notice>,
+    #[serde(rename = "forming")]
+    pub genesis_waits_for: Option<Notice>,
     /// Obstacles to the registry's work, and anything else that an operator should know.
     pub warnings: Vec<Notice>,
     /// Everything that is wrong, including the warnings, with its severity for alerts and checks.
@@ -641,12 +665,14 @@ pub struct StatusResponse {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conditions: Option<Vec<HealthCondition>>,
     /// What the registry is doing or waiting for, each with its reason. Empty while it is idle.
-    pub plan: Vec<Notice>,
+    #[serde(rename = "plan")]
+    pub planned_work: Vec<Notice>,
     /// The registry's latest decisions, newest first.
-    pub decisions: Vec<Event>,
+    #[serde(rename = "decisions")]
+    pub recent_decisions: Vec<Event>,
     /// The removed nodes whose data is still kept, ordered by label.
     #[serde(default)]
-    pub kept_data: Vec<KeptDataStatus>,
+    pub kept_data: Vec<RemovedNodeDataStatus>,
     /// Observers that the registry starts and stops.
     #[serde(default)]
     pub observers: ObserverStatus,
@@ -655,7 +681,7 @@ pub struct StatusResponse {
     pub spares: SpareStatus,
     /// Whether the registry can heal the chain, now and after the next failure.
     #[serde(default)]
-    pub readiness: Readiness,
+    pub readiness: HealingReadiness,
     /// How the validators are spread over zones. Absent if no validator has a zone. With
     /// `RUNTIME=none`, the zone of a node without `ZONE` is its host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -811,7 +837,8 @@ pub struct MembershipResponse {
     /// Number of votes that finalise a block in the newest epoch in force.
     pub quorum: usize,
     /// Epoch of the signed record that no block carries yet, if there is one.
-    pub pending: Option<Epoch>,
+    #[serde(rename = "pending")]
+    pub pending_record_epoch: Option<Epoch>,
     /// Progress of the recovery, while the quorum is lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<RecoveryStatus>,

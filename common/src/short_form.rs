@@ -25,7 +25,7 @@ pub const SHORT_FORM_VERSION: u32 = 4;
 pub enum SignatureForm {
     /// The whole message.
     Long,
-    /// The message's [`ShortForm`].
+    /// The message's [`ShortSigningPayload`].
     Short,
 }
 
@@ -38,7 +38,7 @@ impl SignatureForm {
 
 /// The kind of a signed message, and the chain that it belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub enum ShortFormSubject {
+pub enum SignedMessageSubject {
     /// An epoch record.
     Record(ChainRef),
     /// A directive, with its chain id.
@@ -47,16 +47,16 @@ pub enum ShortFormSubject {
 
 /// The summary that is signed instead of a long message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct ShortForm {
+pub struct ShortSigningPayload {
     /// Kind and chain of the message.
-    pub subject: ShortFormSubject,
+    pub subject: SignedMessageSubject,
     /// Number of the record or directive.
-    pub number: u64,
+    pub message_number: u64,
     /// SHA-256 of the long form. For a record, this is [its hash](crate::EpochRecord::hash).
-    pub digest: Hash,
+    pub full_payload_digest: Hash,
 }
 
-impl ShortForm {
+impl ShortSigningPayload {
     /// Reads the signed bytes of a short form; `None` when they are something else.
     pub fn parse(message: &[u8]) -> Option<Self> {
         Self::try_from_slice(message.strip_prefix(domain::SHORT)?).ok()
@@ -66,16 +66,16 @@ impl ShortForm {
 /// A record or directive, which can be signed in either form.
 #[derive(Clone, Debug)]
 pub struct SignableMessage {
-    pub(crate) subject: ShortFormSubject,
-    pub(crate) number: u64,
-    pub(crate) long_form: Vec<u8>,
+    pub(crate) subject: SignedMessageSubject,
+    pub(crate) message_number: u64,
+    pub(crate) full_signing_payload: Vec<u8>,
 }
 
 impl SignableMessage {
     /// Returns the bytes to be signed.
     pub fn bytes(self, form: SignatureForm) -> Vec<u8> {
         match form {
-            SignatureForm::Long => self.long_form,
+            SignatureForm::Long => self.full_signing_payload,
             SignatureForm::Short => self.short(),
         }
     }
@@ -83,7 +83,7 @@ impl SignableMessage {
     /// Returns the form over which `signature` is a valid signature of `key`; `None` if it is valid
     /// for neither form.
     pub fn verify(&self, key: &PublicKey, signature: &Signature) -> Option<SignatureForm> {
-        if key.verify(&self.long_form, signature) {
+        if key.verify(&self.full_signing_payload, signature) {
             return Some(SignatureForm::Long);
         }
         key.verify(&self.short(), signature)
@@ -94,12 +94,12 @@ impl SignableMessage {
         let long: &[u8] = if mutant!(ShortFormWithoutDigest) {
             &[]
         } else {
-            &self.long_form
+            &self.full_signing_payload
         };
-        let short = ShortForm {
+        let short = ShortSigningPayload {
             subject: self.subject,
-            number: self.number,
-            digest: Hash::sha256(long),
+            message_number: self.message_number,
+            full_payload_digest: Hash::sha256(long),
         };
         sign_bytes(domain::SHORT, &short)
     }

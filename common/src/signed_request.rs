@@ -29,7 +29,7 @@ pub struct RequestSignature {
     /// Time of signing, in milliseconds since 1970.
     pub timestamp_ms: u64,
     /// Counter, larger than that of every earlier request of this node.
-    pub counter: u64,
+    pub anti_replay_counter: u64,
     /// The signature.
     pub signature: Signature,
 }
@@ -94,7 +94,7 @@ impl RequestSignature {
         Self {
             key: key.public(),
             timestamp_ms,
-            counter,
+            anti_replay_counter: counter,
             signature,
         }
     }
@@ -104,7 +104,7 @@ impl RequestSignature {
         [
             (HEADER_KEY, self.key.to_string()),
             (HEADER_TIMESTAMP, self.timestamp_ms.to_string()),
-            (HEADER_COUNTER, self.counter.to_string()),
+            (HEADER_COUNTER, self.anti_replay_counter.to_string()),
             (HEADER_SIGNATURE, self.signature.to_string()),
         ]
     }
@@ -128,7 +128,7 @@ impl RequestSignature {
         Ok(Self {
             key: read(HEADER_KEY, get(HEADER_KEY))?,
             timestamp_ms: read(HEADER_TIMESTAMP, get(HEADER_TIMESTAMP))?,
-            counter: read(HEADER_COUNTER, get(HEADER_COUNTER))?,
+            anti_replay_counter: read(HEADER_COUNTER, get(HEADER_COUNTER))?,
             signature: read(HEADER_SIGNATURE, get(HEADER_SIGNATURE))?,
         })
     }
@@ -152,7 +152,13 @@ impl RequestSignature {
             });
         }
 
-        let message = request_sign_bytes(method, path, body, self.timestamp_ms, self.counter);
+        let message = request_sign_bytes(
+            method,
+            path,
+            body,
+            self.timestamp_ms,
+            self.anti_replay_counter,
+        );
         if self.key.verify(&message, &self.signature) {
             Ok(())
         } else {
@@ -176,7 +182,7 @@ mod tests {
         assert_eq!(signed.verify("POST", "/health", b"{ }", 1_000), wrong);
         assert_eq!(
             RequestSignature {
-                counter: 8,
+                anti_replay_counter: 8,
                 ..signed
             }
             .verify("POST", "/health", b"{}", 1_000),

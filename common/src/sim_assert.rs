@@ -40,12 +40,12 @@ impl fmt::Display for FailedAssertion {
 
 /// Enables the assertions on this thread, until it is dropped.
 #[derive(Debug)]
-pub struct Assertions {
+pub struct SimAssertionsGuard {
     /// Keeps the guard on the thread whose assertions it has enabled.
     not_send: PhantomData<*const ()>,
 }
 
-impl Assertions {
+impl SimAssertionsGuard {
     /// Enables the assertions, and forgets the failure of an earlier run.
     pub fn enable() -> Self {
         IS_ENABLED.set(true);
@@ -61,7 +61,7 @@ impl Assertions {
     }
 }
 
-impl Drop for Assertions {
+impl Drop for SimAssertionsGuard {
     fn drop(&mut self) {
         IS_ENABLED.set(false);
     }
@@ -86,7 +86,7 @@ pub fn check(holds: bool, expectation: &'static str) {
 
 #[cfg(test)]
 mod tests {
-    use super::Assertions;
+    use super::SimAssertionsGuard;
 
     #[test]
     fn the_condition_is_not_evaluated_unless_assertions_are_enabled() {
@@ -94,7 +94,7 @@ mod tests {
         let evaluate = || evaluations.replace(evaluations.get() + 1) < 9;
 
         sim_assert!(evaluate(), "it is skipped before");
-        let assertions = Assertions::enable();
+        let assertions = SimAssertionsGuard::enable();
         sim_assert!(evaluate(), "it is evaluated");
         drop(assertions);
         sim_assert!(evaluate(), "it is skipped afterwards");
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn the_first_failure_is_reported_with_its_location_and_only_to_its_own_run() {
-        let assertions = Assertions::enable();
+        let assertions = SimAssertionsGuard::enable();
         sim_assert!(true, "this one holds");
         assert!(assertions.first_failure().is_none());
 
@@ -118,6 +118,6 @@ mod tests {
         );
 
         drop(assertions);
-        assert!(Assertions::enable().first_failure().is_none());
+        assert!(SimAssertionsGuard::enable().first_failure().is_none());
     }
 }

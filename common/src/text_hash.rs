@@ -29,7 +29,8 @@ const INITIAL_STATE: [u32; 8] = [
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HashedPrefix {
     /// The state of SHA-256 after the complete blocks.
-    state: [u32; 8],
+    #[serde(rename = "state")]
+    sha256_state: [u32; 8],
     /// Total length of the complete blocks.
     #[serde(rename = "bytes")]
     hashed_bytes: u64,
@@ -69,7 +70,7 @@ pub struct TextHasher(HashedPrefix);
 impl Default for TextHasher {
     fn default() -> Self {
         Self(HashedPrefix {
-            state: INITIAL_STATE,
+            sha256_state: INITIAL_STATE,
             hashed_bytes: 0,
             partial_block: Vec::with_capacity(BLOCK_BYTES),
         })
@@ -105,7 +106,7 @@ impl TextHasher {
     fn compress(&mut self, blocks: &[u8]) {
         for block in blocks.chunks_exact(BLOCK_BYTES) {
             let block = GenericArray::from_slice(block);
-            compress256(&mut self.0.state, std::slice::from_ref(block));
+            compress256(&mut self.0.sha256_state, std::slice::from_ref(block));
         }
         self.0.hashed_bytes += blocks.len() as u64;
     }
@@ -127,7 +128,7 @@ impl TextHasher {
         self.update(&padding);
 
         let mut hash = Hash([0; 32]);
-        for (bytes, word) in hash.0.chunks_exact_mut(4).zip(self.0.state) {
+        for (bytes, word) in hash.0.chunks_exact_mut(4).zip(self.0.sha256_state) {
             bytes.copy_from_slice(&word.to_be_bytes());
         }
         hash

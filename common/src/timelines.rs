@@ -13,29 +13,32 @@ pub struct Timeline {
     /// The epoch with which the timeline begins, which is also its number.
     pub epoch: Epoch,
     /// Hash of that epoch's record.
-    pub record: Hash,
+    #[serde(rename = "record")]
+    pub first_record_hash: Hash,
     /// Height of the timeline's first block. A block that the record adopts belongs to this
     /// timeline, because the parent timeline may have another block at that height.
-    pub first: Height,
+    #[serde(rename = "first")]
+    pub first_height: Height,
     /// Hash of the block that the record adopts, if there is one.
-    pub adopts: Option<Hash>,
+    #[serde(rename = "adopts")]
+    pub adopted_block_hash: Option<Hash>,
 }
 
 impl Timeline {
     /// The timeline of the genesis.
     pub const ORIGINAL: Self = Self {
         epoch: Epoch(0),
-        record: Hash([0; 32]),
-        first: Height(0),
-        adopts: None,
+        first_record_hash: Hash([0; 32]),
+        first_height: Height(0),
+        adopted_block_hash: None,
     };
 }
 
 /// The timelines through which a chain has gone after the original one, the oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Timelines(pub Vec<Timeline>);
+pub struct TimelineAncestry(pub Vec<Timeline>);
 
-impl Timelines {
+impl TimelineAncestry {
     /// Adds a timeline if a record that has taken effect starts one.
     pub fn note_record(&mut self, chain: &ChainRef, record: &EpochRecord) {
         if !matches!(record.kind, RecordKind::Restart | RecordKind::Forced) {
@@ -45,8 +48,8 @@ impl Timelines {
         let adopted_block = record
             .handover
             .as_ref()
-            .filter(|handover| handover.adopted)
-            .map(|handover| handover.base);
+            .filter(|handover| handover.is_base_adopted)
+            .map(|handover| handover.base_block_hash);
         let first_height = if adopted_block.is_some() {
             record.base_height
         } else {
@@ -55,9 +58,9 @@ impl Timelines {
 
         self.0.push(Timeline {
             epoch: record.number,
-            record: record.hash(chain),
-            first: first_height,
-            adopts: adopted_block,
+            first_record_hash: record.hash(chain),
+            first_height,
+            adopted_block_hash: adopted_block,
         });
     }
 
@@ -70,7 +73,7 @@ impl Timelines {
     pub fn at(&self, height: Height) -> Timeline {
         self.0
             .iter()
-            .rfind(|timeline| timeline.first <= height)
+            .rfind(|timeline| timeline.first_height <= height)
             .copied()
             .unwrap_or(Timeline::ORIGINAL)
     }
@@ -82,7 +85,7 @@ impl Timelines {
             self.0
                 .iter()
                 .copied()
-                .filter(|timeline| timeline.first <= height)
+                .filter(|timeline| timeline.first_height <= height)
                 .collect(),
         )
     }
@@ -102,7 +105,7 @@ impl Timelines {
             .iter()
             .chain(&other.0[shared_count..]);
         unshared_timelines
-            .map(|timeline| Height(timeline.first.0.saturating_sub(1)))
+            .map(|timeline| Height(timeline.first_height.0.saturating_sub(1)))
             .min()
     }
 

@@ -3,7 +3,7 @@
 //! A token is a line `<id>.<secret>` or `<id>.<secret>.<hash>` in a file that the node reads. The
 //! hash identifies the CA by which the node recognises its registry over TLS.
 //!
-//! The secret never leaves the node's machine. Instead a registration carries a [`TokenProof`]: an
+//! The secret never leaves the node's machine. Instead a registration carries a [`TokenPossessionProof`]: an
 //! HMAC-SHA256 (RFC 2104) of the request's signature under the secret, which is valid for no other
 //! request.
 //!
@@ -23,7 +23,7 @@ use crate::{
     signed_request::RequestSignature,
 };
 
-/// Header with a [`TokenProof`], required for keys that the registry does not know.
+/// Header with a [`TokenPossessionProof`], required for keys that the registry does not know.
 pub const HEADER_TOKEN: &str = "x-axolotl-token";
 
 /// The valid lengths of a shared secret, in bytes.
@@ -211,8 +211,8 @@ impl Token {
     }
 
     /// Proves to the registry that the signer of `request` has this token.
-    pub fn prove(&self, request: &RequestSignature) -> TokenProof {
-        TokenProof {
+    pub fn prove(&self, request: &RequestSignature) -> TokenPossessionProof {
+        TokenPossessionProof {
             id: self.id.clone(),
             hmac: self.hmac(request).finalize().into_bytes().into(),
         }
@@ -243,19 +243,19 @@ impl FromStr for Token {
 
 /// Proof that the signer of one request has a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TokenProof {
+pub struct TokenPossessionProof {
     /// Id of the token.
     pub id: TokenId,
     hmac: [u8; 32],
 }
 
-impl fmt::Display for TokenProof {
+impl fmt::Display for TokenPossessionProof {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.id, hex::encode(self.hmac))
     }
 }
 
-impl FromStr for TokenProof {
+impl FromStr for TokenPossessionProof {
     type Err = ParseTokenError;
 
     fn from_str(text: &str) -> Result<Self, ParseTokenError> {
@@ -266,15 +266,15 @@ impl FromStr for TokenProof {
 
 /// The key from which a registry derives the secrets of all its tokens.
 #[derive(Clone)]
-pub struct TokenKey {
+pub struct TokenDerivationKey {
     key: Zeroizing<[u8; 32]>,
     /// Hash of the registry's CA, which is included in every token.
     ca: Option<CaHash>,
     /// The token made from a shared secret, if any. It is the only one whose secret is not derived.
-    imported: Option<Token>,
+    imported_token: Option<Token>,
 }
 
-impl TokenKey {
+impl TokenDerivationKey {
     /// Derives the key from the authority key, so that a registry that has lost its store still
     /// accepts the tokens of its instances.
     ///
@@ -290,7 +290,7 @@ impl TokenKey {
         Self {
             key: Zeroizing::new(Sha256::digest(signature).into()),
             ca: None,
-            imported: None,
+            imported_token: None,
         }
     }
 
@@ -304,12 +304,15 @@ impl TokenKey {
     /// Makes this key also accept a token that was made from a shared secret.
     #[must_use]
     pub fn with_imported(self, imported: Option<Token>) -> Self {
-        Self { imported, ..self }
+        Self {
+            imported_token: imported,
+            ..self
+        }
     }
 
     /// Returns the token with this id.
     pub fn token(&self, id: TokenId) -> Token {
-        if let Some(imported) = self.imported.as_ref().filter(|token| token.id == id) {
+        if let Some(imported) = self.imported_token.as_ref().filter(|token| token.id == id) {
             return Token {
                 ca: self.ca,
                 ..imported.clone()
@@ -333,13 +336,13 @@ impl TokenKey {
 
     /// Returns whether the signer of `request` has the token that `proof` names. The comparison
     /// takes constant time, so that its duration reveals nothing about the right proof.
-    pub fn accepts(&self, proof: &TokenProof, request: &RequestSignature) -> bool {
+    pub fn accepts(&self, proof: &TokenPossessionProof, request: &RequestSignature) -> bool {
         let expected = self.token(proof.id.clone()).hmac(request);
         expected.verify_slice(&proof.hmac).is_ok()
     }
 }
 
-impl fmt::Debug for TokenKey {
+impl fmt::Debug for TokenDerivationKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("TokenKey(…)")
     }
@@ -356,28 +359,28 @@ mod tests {
 
     #[test]
     fn a_proof_is_valid_only_for_its_token_request_and_registry() {
-        let registry = TokenKey::derive(&KeyPair::from_seed(&[9; 32]));
+        let registry = TokenDerivationKey::derive(&KeyPair::from_seed(&[9; 32]));
         let id = TokenId::Instance(NodeId::numbered(5));
         let line = registry.token(id.clone()).reveal();
         let token: Token = line.parse().unwrap();
         assert_eq!(*token.id(), id);
         let proof = token.prove(&request(1, 7));
-        let sent: TokenProof = proof.to_string().parse().unwrap();
+        let sent: TokenPossessionProof = proof.to_string().parse().unwrap();
         assert!(registry.accepts(&sent, &request(1, 7)));
         assert!(!registry.accepts(&sent, &request(1, 8)), "replayed");
         assert!(!registry.accepts(&sent, &request(2, 7)), "another signer");
-        let renamed = TokenProof {
+        let renamed = TokenPossessionProof {
             id: TokenId::Instance(NodeId::numbered(6)),
             ..sent.clone()
         };
         assert!(!registry.accepts(&renamed, &request(1, 7)));
-        let other = TokenKey::derive(&KeyPair::from_seed(&[8; 32]));
+        let other = TokenDerivationKey::derive(&KeyPair::from_seed(&[8; 32]));
         assert!(!other.accepts(&sent, &request(1, 7)));
     }
 
     #[test]
     fn a_token_may_name_the_registrys_ca() {
-        let registry = TokenKey::derive(&KeyPair::from_seed(&[9; 32]));
+        let registry = TokenDerivationKey::derive(&KeyPair::from_seed(&[9; 32]));
         let id = TokenId::Issued([1; 8]);
         let token = registry.token(id.clone());
         assert_eq!(ca_hash_in(&token.reveal()), None);
@@ -391,7 +394,7 @@ mod tests {
 
     #[test]
     fn secrets_are_neither_sent_nor_printed() {
-        let registry = TokenKey::derive(&KeyPair::from_seed(&[9; 32]));
+        let registry = TokenDerivationKey::derive(&KeyPair::from_seed(&[9; 32]));
         let token = registry.token(TokenId::Issued([1; 8]));
         let line = token.reveal();
         let (_, secret) = line.split_once('.').unwrap();

@@ -16,71 +16,79 @@ const PROTOCOL: (u32, u32) = (1, 1);
 
 /// Versions of the protocol that a program speaks, and of the data directories that it writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Versions {
+#[schema(as = Versions)]
+pub struct SupportedVersions {
     /// Oldest version of the protocol between nodes.
-    pub protocol_from: u32,
+    #[serde(rename = "protocol_from")]
+    pub oldest_protocol: u32,
     /// Newest version of the protocol between nodes.
-    pub protocol_to: u32,
+    #[serde(rename = "protocol_to")]
+    pub newest_protocol: u32,
     /// Format of the data directory.
     pub data_format: u32,
     /// Newest fork of Ethereum that the program can activate by a record.
     #[serde(default)]
     pub fork: Fork,
     /// Whether the program can follow a chain whose seats have owners.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub owners: bool,
+    #[serde(rename = "owners", default, skip_serializing_if = "std::ops::Not::not")]
+    pub supports_owners: bool,
     /// Whether the program supports chains whose owners have a charter, and refuses barred peers.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub charter: bool,
+    #[serde(
+        rename = "charter",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub supports_charter: bool,
     /// Newest version of parameter records that the program supports; 0 if it supports none.
-    #[serde(default)]
-    pub params: u32,
+    #[serde(rename = "params", default)]
+    pub newest_params_version: u32,
 }
 
-impl Versions {
+impl SupportedVersions {
     /// Returns the versions of this program, which writes data directories of this format.
     pub const fn of_this_program(data_format: u32) -> Self {
         Self {
-            protocol_from: PROTOCOL.0,
-            protocol_to: PROTOCOL.1,
+            oldest_protocol: PROTOCOL.0,
+            newest_protocol: PROTOCOL.1,
             data_format,
             fork: Fork::NEWEST,
-            owners: true,
-            charter: true,
-            params: PARAMS_VERSION,
+            supports_owners: true,
+            supports_charter: true,
+            newest_params_version: PARAMS_VERSION,
         }
     }
 
     /// Returns whether the program supports a chain with these owners and, if any, their charter.
     pub fn supports_ownership(&self, ownership: &Ownership) -> bool {
-        self.owners && (self.charter || ownership.charter.is_none())
+        self.supports_owners && (self.supports_charter || ownership.charter.is_none())
     }
 
     /// Returns whether two programs have a version of the protocol in common.
     pub const fn shares_protocol_with(&self, other: &Self) -> bool {
-        self.protocol_from <= other.protocol_to && other.protocol_from <= self.protocol_to
+        self.oldest_protocol <= other.newest_protocol
+            && other.oldest_protocol <= self.newest_protocol
     }
 }
 
 /// The versions that are assumed for a program that announces none.
-impl Default for Versions {
+impl Default for SupportedVersions {
     fn default() -> Self {
         Self {
-            protocol_from: 1,
-            protocol_to: 1,
+            oldest_protocol: 1,
+            newest_protocol: 1,
             data_format: 1,
             fork: Fork::PRAGUE,
-            owners: false,
-            charter: false,
-            params: 0,
+            supports_owners: false,
+            supports_charter: false,
+            newest_params_version: 0,
         }
     }
 }
 
 /// Formats the range of the protocol: `1-2`.
-impl fmt::Display for Versions {
+impl fmt::Display for SupportedVersions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.protocol_from, self.protocol_to)
+        write!(f, "{}-{}", self.oldest_protocol, self.newest_protocol)
     }
 }
 
@@ -90,10 +98,10 @@ mod tests {
 
     #[test]
     fn programs_are_compatible_only_if_their_protocol_ranges_overlap() {
-        let range = |protocol_from, protocol_to| Versions {
-            protocol_from,
-            protocol_to,
-            ..Versions::default()
+        let range = |protocol_from, protocol_to| SupportedVersions {
+            oldest_protocol: protocol_from,
+            newest_protocol: protocol_to,
+            ..SupportedVersions::default()
         };
         let table = [
             (range(1, 1), range(1, 2), true),

@@ -11,7 +11,7 @@
 //! which no replica takes a step.
 
 use axolotl_registry_core::kernel::failover::{
-    EtcdWriteGuard, MAX_READ_GAP, ReplicaTerm, Revision, StorePosition, Witness,
+    EtcdWriteGuard, MAX_READ_GAP, ReplicaLeadershipPeriod, Revision, StorePosition, StoreWitness,
 };
 use stateright::{Model, Property};
 
@@ -59,7 +59,7 @@ struct Etcd {
 /// A replica that takes itself for the active one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Active {
-    term: ReplicaTerm,
+    term: ReplicaLeadershipPeriod,
     start: u8,
     /// The store as this term has loaded and written it.
     tables: Tables,
@@ -71,7 +71,7 @@ struct Active {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Replica {
-    witness: Witness,
+    witness: StoreWitness,
     /// The last write that the witness has seen.
     seen: Revision,
     /// Whether etcd was restored since the last read, which takes longer than [`MAX_READ_GAP`].
@@ -157,7 +157,7 @@ impl Active {
 }
 
 impl Failover {
-    fn holds(self, etcd: &Etcd, term: &ReplicaTerm) -> bool {
+    fn holds(self, etcd: &Etcd, term: &ReplicaLeadershipPeriod) -> bool {
         let holds = |guard: EtcdWriteGuard| match guard {
             EtcdWriteGuard::LeaderKeyCreatedAt(since) => etcd.leader.0 == since,
             EtcdWriteGuard::LeaderLease(_) if self.mutant == Mutant::LeaderLeaseIgnored => true,
@@ -170,7 +170,7 @@ impl Failover {
     /// Shows a replica's witness a revision. Returns whether the replica goes on; otherwise it has exited.
     fn observe(self, replica: &mut Replica, last_write: Revision) -> bool {
         let found = StorePosition {
-            cluster: 1,
+            etcd_cluster_id: 1,
             created_ms: 1,
             last_write,
             has_chain: true,
@@ -199,13 +199,15 @@ impl Failover {
                 etcd.tables.ballots != 0 && self.mutant != Mutant::UnwitnessedRecoveryResumed;
         }
         etcd.tables.starts |= 1 << start;
-        let term = ReplicaTerm {
+        let term = ReplicaLeadershipPeriod {
             leader_key_revision: etcd.last_write + 2,
             lease_id: start.into(),
-            last_write: etcd.last_write + 3,
+            last_write_revision: etcd.last_write + 3,
         };
-        (etcd.leader, etcd.last_write) =
-            ((term.leader_key_revision, term.lease_id), term.last_write);
+        (etcd.leader, etcd.last_write) = (
+            (term.leader_key_revision, term.lease_id),
+            term.last_write_revision,
+        );
         replica.active = Some(Active {
             term,
             start,
@@ -213,7 +215,7 @@ impl Failover {
             is_enrolled: false,
             is_acknowledged: false,
         });
-        self.observe(replica, term.last_write);
+        self.observe(replica, term.last_write_revision);
         Some(())
     }
 
@@ -221,7 +223,7 @@ impl Failover {
     fn commit(self, etcd: &mut Etcd, active: &mut Active) -> Option<()> {
         self.holds(etcd, &active.term).then(|| {
             etcd.last_write += 1;
-            (etcd.tables, active.term.last_write) = (active.tables, etcd.last_write);
+            (etcd.tables, active.term.last_write_revision) = (active.tables, etcd.last_write);
         })
     }
 
@@ -259,10 +261,10 @@ impl Model for Failover {
             starts: 1,
             ..Tables::default()
         };
-        let term = ReplicaTerm {
+        let term = ReplicaLeadershipPeriod {
             leader_key_revision: 1,
             lease_id: 0,
-            last_write: FIRST,
+            last_write_revision: FIRST,
         };
         let current = having_seen(&[1, FIRST]);
         let active = Some(Active {

@@ -11,7 +11,7 @@ use std::hash::{Hash, Hasher};
 
 use axolotl_common::{
     ChainParams, Height, ParamsChange, ParamsSchedule,
-    params::{AccountAddress, FixedParams, ParamsFault, ParamsRequest, ParamsUpdate, Wei},
+    params::{AccountAddress, GenesisOnlyParams, ParamsFault, ParamsRequest, ParamsUpdate, Wei},
 };
 use stateright::{Model, Property};
 
@@ -219,7 +219,7 @@ impl ParamsTheft {
             return None;
         }
         let below = state.schedule.0;
-        match below.with_change(change, state.height, &FixedParams::default()) {
+        match below.with_change(change, state.height, &GenesisOnlyParams::default()) {
             Err(ParamsFault::Approved) if mutant == Mutant::CancelUndoesApproved => {
                 Some(below.with_change_unchecked(change, state.height))
             }
@@ -231,7 +231,11 @@ impl ParamsTheft {
 /// Returns the values that only the offline keys may change.
 fn guarded(params: ChainParams) -> (u128, Option<[u8; 20]>, bool) {
     let recipient = params.fee_recipient.map(|account| account.0);
-    (params.block_reward.0, recipient, params.permissions)
+    (
+        params.block_reward.0,
+        recipient,
+        params.requires_account_roles,
+    )
 }
 
 impl Model for ParamsTheft {

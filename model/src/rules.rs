@@ -405,11 +405,11 @@ pub struct ChangeFacts {
 pub fn votes_for_change(mutant: Mutant, facts: ChangeFacts) -> bool {
     let seats = match mutant {
         Mutant::SilenceNotAsked => MovedSeats {
-            lost_and_replaceable: facts.seats.lost,
+            lost_and_replaceable: facts.seats.lost_count,
             ..facts.seats
         },
         Mutant::ResizedAtOnce => MovedSeats {
-            gained: facts.seats.lost,
+            gained_count: facts.seats.lost_count,
             ..facts.seats
         },
         _ => facts.seats,

@@ -7,7 +7,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use axolotl_common::{
     Epoch, Height,
-    registry_api::{CatchUp, NodeSelfStatus, Notice, Problem},
+    registry_api::{CatchUpProgress, NodeSelfStatus, Notice, Problem},
 };
 use axolotl_service::{
     host_names,
@@ -85,7 +85,7 @@ pub enum Starting {
     /// The state of a peer is copied.
     CopyingState {
         /// How far that is.
-        step: CatchUp,
+        step: CatchUpProgress,
     },
     /// Peers are ahead.
     FetchingBlocks {

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use axolotl_common::{Height, Origin, registry_api::CatchUp};
+use axolotl_common::{Height, Origin, registry_api::CatchUpProgress};
 use axolotl_engine::sync::SyncStatus;
 use axolotl_ledger::snapshot::Progress;
 use parking_lot::Mutex;
@@ -40,31 +40,31 @@ impl Pace {
         origin: Origin,
         head: Height,
         oldest: Height,
-    ) -> Option<CatchUp> {
+    ) -> Option<CatchUpProgress> {
         if let Some(copied) = sync.state_sync_progress {
             let share = copied.share as f64 / Progress::WHOLE as f64;
-            return Some(CatchUp::State {
+            return Some(CatchUpProgress::State {
                 accounts: copied.accounts,
                 percent: (100.0 * share) as u8,
-                left_s: self.left_s(now, CatchUpStep::State, 1.0 - share),
+                seconds_left: self.left_s(now, CatchUpStep::State, 1.0 - share),
             });
         }
         let (behind, missing) = (
-            sync.target.0.saturating_sub(head.0),
+            sync.highest_peer_height.0.saturating_sub(head.0),
             oldest.0.saturating_sub(origin.first_block().0),
         );
         if sync.is_syncing && behind > 0 {
-            return Some(CatchUp::Blocks {
+            return Some(CatchUpProgress::Blocks {
                 height: head,
-                target: sync.target,
-                left_s: self.left_s(now, CatchUpStep::Blocks, behind as f64),
+                target: sync.highest_peer_height,
+                seconds_left: self.left_s(now, CatchUpStep::Blocks, behind as f64),
             });
         }
         if missing > 0 && head > origin.height() {
-            return Some(CatchUp::History {
-                oldest,
+            return Some(CatchUpProgress::History {
+                oldest_block: oldest,
                 origin,
-                left_s: self.left_s(now, CatchUpStep::History, missing as f64),
+                seconds_left: self.left_s(now, CatchUpStep::History, missing as f64),
             });
         }
         *self.0.lock() = None;
@@ -103,7 +103,7 @@ mod tests {
             pace.step(now, sync, Origin::ZERO, head, oldest)
         };
         let copying = |share| SyncStatus {
-            target: Height(5_000),
+            highest_peer_height: Height(5_000),
             is_syncing: true,
             state_sync_progress: Some(Progress {
                 accounts: 7,
@@ -114,10 +114,10 @@ mod tests {
         };
         let state = |percent, left_s| {
             let accounts = 7;
-            Some(CatchUp::State {
+            Some(CatchUpProgress::State {
                 accounts,
                 percent,
-                left_s,
+                seconds_left: left_s,
             })
         };
         let none = Height(1);
@@ -126,15 +126,15 @@ mod tests {
         assert_eq!(step(10, &quarter, Height(0), none), state(25, Some(30)));
 
         let fetching = |target, syncing| SyncStatus {
-            target: Height(target),
+            highest_peer_height: Height(target),
             is_syncing: syncing,
             ..SyncStatus::default()
         };
         let blocks = |height, left_s| {
-            Some(CatchUp::Blocks {
+            Some(CatchUpProgress::Blocks {
                 height: Height(height),
                 target: Height(5_000),
-                left_s,
+                seconds_left: left_s,
             })
         };
         let found = step(11, &fetching(5_000, true), Height(4_000), Height(4_000));
@@ -144,10 +144,10 @@ mod tests {
 
         let history = |oldest, left_s| {
             let oldest = Height(oldest);
-            Some(CatchUp::History {
-                oldest,
+            Some(CatchUpProgress::History {
+                oldest_block: oldest,
                 origin: Origin::ZERO,
-                left_s,
+                seconds_left: left_s,
             })
         };
         let done = fetching(5_000, false);

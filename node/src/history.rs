@@ -140,8 +140,8 @@ impl History {
         let is_limited = matches!(self.retention(), Retention::Blocks(_));
         (!is_limited).then(|| HistoryReport {
             budget: self.budget(),
-            full_copy: self.is_full_copy(),
-            damaged,
+            keeps_every_block: self.is_full_copy(),
+            has_damaged_blocks: damaged,
         })
     }
 }

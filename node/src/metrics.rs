@@ -16,7 +16,7 @@ use axolotl_common::{
     Height, PublicKey,
     registry_api::{LatencyReport, NodeSelfStatus},
 };
-use axolotl_consensus::ProposalFault;
+use axolotl_consensus::BlockProposalFault;
 use axolotl_engine::engine::EngineMetrics;
 use axolotl_metrics::{Catalog, Declaration, declarations, spans::Spans};
 use axolotl_rpc::RpcMetrics;
@@ -227,14 +227,14 @@ impl Gauges {
         self.epoch.set(status.epoch.0);
         self.round.set(status.round.0.into());
         self.work_waiting.set(sample.work_waiting.as_secs_f64());
-        self.peers.set(status.peers as u64);
-        self.reachable.set(status.reachable.len() as u64);
+        self.peers.set(status.peer_count as u64);
+        self.reachable.set(status.reachable_peers.len() as u64);
         self.pool.set(status.tx_pool_size as u64);
         self.validator.set(status.is_validator.into());
         self.voting.set(status.voting.into());
         self.syncing.set(status.syncing.into());
         self.state_copied.set(sample.state_copied);
-        self.misbehaving.set(status.misbehaving.len() as u64);
+        self.misbehaving.set(status.equivocators.len() as u64);
         self.damaged.set(status.damaged_blocks as u64);
         self.set_latencies(&status.latencies);
         for (validator, count) in &sample.missed_rounds {
@@ -246,15 +246,15 @@ impl Gauges {
         self.votes_missing.clear();
         for report in &status.votes {
             let validator = [("validator", report.validator.to_string())];
-            let missing = Duration::from_millis(report.missing_ms.unwrap_or(0));
+            let missing = Duration::from_millis(report.votes_missing_for_ms.unwrap_or(0));
             let gauge = self.votes_missing.get_or_create(&validator);
             gauge.set(missing.as_secs_f64());
         }
         for report in &status.proposal_faults {
             let counts = [
-                (ProposalFault::Invalid, report.invalid),
-                (ProposalFault::NotInTime, report.not_in_time),
-                (ProposalFault::Withheld, report.withheld),
+                (BlockProposalFault::Invalid, report.invalid_blocks),
+                (BlockProposalFault::NotInTime, report.not_in_time),
+                (BlockProposalFault::Withheld, report.withheld_blocks),
             ];
             for (fault, count) in counts {
                 let validator = ("validator", report.validator.to_string());
@@ -275,7 +275,7 @@ impl Gauges {
             if let Some(us) = report.round_trip_us {
                 self.round_trips.get_or_create(&label).set(seconds(us));
             }
-            if let Some(us) = report.vote_us {
+            if let Some(us) = report.median_prevote_delay_us {
                 self.vote_latencies.get_or_create(&label).set(seconds(us));
             }
         }

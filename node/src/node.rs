@@ -7,11 +7,12 @@ use std::{
 
 use axolotl_chain::Chain;
 use axolotl_common::proposal::ProposedChange;
-use axolotl_common::registry_api::ProposalReport;
+use axolotl_common::registry_api::GovernanceProposalReport;
 use axolotl_common::{
     BlockRanges, Epoch, Hash, Height, NodeId, PublicKey, VolumeId,
     registry_api::{
-        CatchUp, ChangeReport, DamageReport, LatencyReport, NodeSelfStatus, Notice, VoteReport,
+        CatchUpProgress, DamageReport, LatencyReport, NodeSelfStatus, Notice, PendingRecordReport,
+        VoteReport,
     },
 };
 use axolotl_consensus::agent::Unfitness;
@@ -56,7 +57,7 @@ pub(crate) struct Node {
     pub(crate) engine: Engine,
     pub(crate) sync: sync::SyncHandle,
     /// Where the node gets the blocks that it lacks.
-    pub(crate) sources: sync::Sources,
+    pub(crate) sources: sync::ChainDataSources,
     /// Which epochs are known from the registry.
     pub(crate) trust: sync::StateSyncTrust,
     /// Which blocks the node is to hold.
@@ -116,9 +117,9 @@ impl Node {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             versions: VERSIONS,
             chain_id: Some(spec.chain.id.0),
-            genesis_hash: Some(spec.chain.genesis),
+            genesis_hash: Some(spec.chain.genesis_hash),
             height: head.height(),
-            head: Some(Hash(head.hash.0)),
+            head_hash: Some(Hash(head.hash.0)),
             epoch: engine.epoch,
             forks: self.chain.forks().unwrap_or_default(),
             round: engine.round,
@@ -126,30 +127,30 @@ impl Node {
             is_validator: engine.is_validator && engine.unfitness.is_none(),
             halted: halted.filter(|halt| halt.height == head.height()),
             voting: engine.is_voting && hung.is_none(),
-            unfit: engine
+            unfit_reason: engine
                 .unfitness
                 .or(hung)
                 .map(|why| Notice::new(why.code(), why)),
-            sealed: engine.sealed_epoch,
-            pending_epoch: engine.newest_pending_epoch,
-            changes: engine
+            sealed_epoch: engine.sealed_epoch,
+            pending_record_epoch: engine.newest_pending_epoch,
+            pending_records: engine
                 .pending_records
                 .iter()
                 .map(|change| self.report(change))
                 .collect(),
             proposal_faults,
-            misbehaving: engine.equivocators.into_iter().collect(),
+            equivocators: engine.equivocators.into_iter().collect(),
             origin: self.chain.origin(),
             oldest_block: self.chain.oldest_block(),
             oldest_state: self.chain.oldest_state(),
             damaged_blocks,
             syncing,
             ready: readiness == Readiness::Ready,
-            peers: self
+            peer_count: self
                 .follower
                 .as_deref()
                 .map_or(reachable.len(), Follower::usable),
-            reachable,
+            reachable_peers: reachable,
             tx_pool_size: self.txpool.len(),
             last_commit_age_ms: engine
                 .last_decided_at
@@ -183,7 +184,9 @@ impl Node {
             .repairs()
             .damage_found_at()
             .is_some_and(|at| at.elapsed() < DAMAGE_TTL);
-        (block.is_some() || is_recent).then_some(DamageReport { block })
+        (block.is_some() || is_recent).then_some(DamageReport {
+            lowest_unrepaired_block: block,
+        })
     }
 
     /// Returns the held blocks that are known to be damaged or to lack their receipts, and perhaps some between them.
@@ -207,27 +210,29 @@ impl Node {
     }
 
     /// Returns the proposal among them.
-    pub(crate) fn proposal(&self) -> Option<ProposalReport> {
+    pub(crate) fn proposal(&self) -> Option<GovernanceProposalReport> {
         let validators = &self.chain.head().validators;
         let change = self
             .waiting()
             .into_iter()
             .rfind(|change| ProposedChange::of(validators, &change.signed.record).is_some())?;
-        let ChangeReport {
-            record, waits_for, ..
+        let PendingRecordReport {
+            record_hash: record,
+            waits_for,
+            ..
         } = self.report(&change);
-        Some(ProposalReport {
-            record,
+        Some(GovernanceProposalReport {
+            record_hash: record,
             approvals: change.signed.approvals.clone(),
             waits_for,
         })
     }
 
-    fn report(&self, change: &PendingRecordStatus) -> ChangeReport {
+    fn report(&self, change: &PendingRecordStatus) -> PendingRecordReport {
         let hash = change.signed.record.hash(&self.chain.spec().chain);
         let waits_for = change.seat_fault.as_ref();
         let waits_for = waits_for.map(|fault| Notice::new(fault.code(), fault));
-        ChangeReport::new(
+        PendingRecordReport::new(
             &change.signed,
             hash,
             &self.chain.head().validators,
@@ -241,8 +246,8 @@ impl Node {
         let report = |arrival: &engine::VoteArrival| VoteReport {
             validator: arrival.validator,
             height: arrival.height,
-            age_ms: ms(arrival.last_seen_at),
-            missing_ms: arrival.missing_since.map(ms),
+            last_vote_age_ms: ms(arrival.last_seen_at),
+            votes_missing_for_ms: arrival.behind_others_since.map(ms),
         };
         let votes = self.engine.vote_arrivals().votes;
         let others = votes.iter().filter(|arrival| arrival.validator != self.key);
@@ -255,7 +260,7 @@ impl Node {
         let report = |arrival: &engine::VoteArrival| LatencyReport {
             validator: arrival.validator,
             round_trip_us: arrival.round_trip.map(us),
-            vote_us: arrival.prevote_delay.map(us),
+            median_prevote_delay_us: arrival.prevote_delay.map(us),
         };
         let arrivals = self.engine.vote_arrivals().votes;
         let others = arrivals
@@ -291,7 +296,7 @@ impl Node {
     }
 
     /// Returns what the node fetches from its peers, if it is behind or lacks older blocks.
-    pub(crate) fn catching_up(&self) -> Option<CatchUp> {
+    pub(crate) fn catching_up(&self) -> Option<CatchUpProgress> {
         let (sync, head) = (*self.sync.status().borrow(), self.chain.head().height());
         let origin = self.chain.origin();
         let oldest = match self.lacks_history() {
@@ -324,7 +329,7 @@ impl Node {
                 since.elapsed().saturating_sub(self.block_pause())
             }),
             state_copied: match self.catching_up() {
-                Some(CatchUp::State { percent, .. }) => f64::from(percent) / 100.0,
+                Some(CatchUpProgress::State { percent, .. }) => f64::from(percent) / 100.0,
                 _ => 1.0,
             },
         }
@@ -332,7 +337,7 @@ impl Node {
 
     /// Highest head that a peer reported.
     pub(crate) fn highest_known(&self) -> axolotl_common::Height {
-        self.sync.status().borrow().target
+        self.sync.status().borrow().highest_peer_height
     }
 
     /// Waits until blocks hold what the clients of this node have sent. Once it has stopped, nobody reminds leaders of that:
@@ -369,9 +374,9 @@ impl Node {
             let halt = self.progress.borrow().halted.clone();
             follow::readiness(follower, &self.chain, self.catching_up(), halt.as_deref())
         } else if sync.borrow().is_syncing {
-            let (height, target) = (head.height(), sync.borrow().target);
+            let (height, target) = (head.height(), sync.borrow().highest_peer_height);
             Readiness::Starting(match self.catching_up() {
-                Some(step @ CatchUp::State { .. }) => Starting::CopyingState { step },
+                Some(step @ CatchUpProgress::State { .. }) => Starting::CopyingState { step },
                 _ => Starting::FetchingBlocks { height, target },
             })
         } else if reached < validators.quorum() {

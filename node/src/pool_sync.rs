@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{PublicKey, ValidatorSet};
-use axolotl_engine::transactions::{Transactions, pool_sync};
+use axolotl_engine::transactions::{TransactionGossip, pool_sync};
 use futures::future::join_all;
 use tokio::{
     sync::watch,
@@ -23,7 +23,7 @@ const CATCH_UP_INTERVAL: Duration = Duration::from_secs(10);
 /// Runs until the node ends.
 pub(crate) async fn run(
     node: Arc<Node>,
-    transactions: Transactions,
+    transactions: TransactionGossip,
     mut readiness: watch::Receiver<Readiness>,
 ) -> anyhow::Result<()> {
     let mut heads = node.chain.subscribe();

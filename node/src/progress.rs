@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use axolotl_chain::Chain;
-use axolotl_common::{Height, registry_api::Halt};
+use axolotl_common::{Height, registry_api::ChainHalt};
 use tokio::{sync::watch, task::spawn_blocking};
 
 use crate::ticks;
@@ -17,9 +17,9 @@ const PAST_HALT_TTL: Duration = Duration::from_secs(600);
 pub(crate) struct BlockProgress {
     /// Whether even an idle chain would have made a block by now.
     pub(crate) is_overdue: bool,
-    pub(crate) halted: Option<Box<Halt>>,
+    pub(crate) halted: Option<Box<ChainHalt>>,
     /// A recent halt of the whole chain.
-    pub(crate) past_halt: Option<Box<Halt>>,
+    pub(crate) past_halt: Option<Box<ChainHalt>>,
 }
 
 /// Runs until it is dropped.
@@ -29,7 +29,7 @@ pub(crate) async fn run(
 ) -> anyhow::Result<()> {
     let mut tick = ticks::every(INTERVAL);
     let (mut height, mut since) = (chain.head().height(), Instant::now());
-    let (mut unconfirmed, mut past): (Option<Box<Halt>>, _) = (None, None);
+    let (mut unconfirmed, mut past): (Option<Box<ChainHalt>>, _) = (None, None);
     loop {
         tick.tick().await;
         let head = chain.head();
@@ -52,9 +52,9 @@ pub(crate) async fn run(
         past.take_if(|(ended, _)| ended.elapsed() > PAST_HALT_TTL);
         let age = since.elapsed();
         let halted = (age >= limit).then(|| {
-            Box::new(Halt {
+            Box::new(ChainHalt {
                 height,
-                seconds: age.as_secs(),
+                seconds_without_block: age.as_secs(),
                 advice: None,
             })
         });

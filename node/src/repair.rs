@@ -3,11 +3,11 @@
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::Context;
-use axolotl_chain::{BlockScrubOutcome, Chain, Scrub, StorageError, UnverifiedBlock};
+use axolotl_chain::{BlockLogScrub, BlockScrubOutcome, Chain, StorageError, UnverifiedBlock};
 use axolotl_common::{BlockRanges, Height};
 use axolotl_engine::{
     engine::repair_from_log,
-    sync::{Source, Sources, add_failures},
+    sync::{ChainDataSource, ChainDataSources, add_failures},
 };
 use axolotl_network::Fault;
 use tokio::time::timeout;
@@ -22,7 +22,7 @@ const RECEIPTS_PAUSE: Duration = Duration::from_millis(25);
 /// Runs until the node ends, or its disk fails.
 pub(crate) async fn run(
     chain: Chain,
-    sources: Sources,
+    sources: ChainDataSources,
     consensus_dir: PathBuf,
 ) -> anyhow::Result<()> {
     let (mut damaged, mut pause) = (chain.repairs().subscribe_damaged(), RETRY.0);
@@ -65,7 +65,10 @@ pub(crate) async fn run(
 }
 
 /// Fetches the receipts of blocks that were stored without them, once a source has them. Runs until the node ends, or its disk fails.
-pub(crate) async fn restore_receipts(chain: Chain, sources: Sources) -> anyhow::Result<()> {
+pub(crate) async fn restore_receipts(
+    chain: Chain,
+    sources: ChainDataSources,
+) -> anyhow::Result<()> {
     loop {
         tokio::time::sleep(RECEIPTS_INTERVAL).await;
         let mut left = chain.repairs().without_receipts();
@@ -119,12 +122,19 @@ async fn blocking<T: Send + 'static>(
 
 /// Reads a block, which updates the list of damaged ones.
 async fn is_damaged(chain: &Chain, height: Height) -> anyhow::Result<bool> {
-    let read = blocking(chain, move |chain| Scrub::at(chain.clone(), height).step()).await??;
+    let read = blocking(chain, move |chain| {
+        BlockLogScrub::at(chain.clone(), height).step()
+    })
+    .await??;
     Ok(read == BlockScrubOutcome::Damaged(height))
 }
 
 /// Asks each source for a block, and prefers a copy with receipts.
-async fn from_sources(chain: &Chain, sources: &Sources, height: Height) -> anyhow::Result<()> {
+async fn from_sources(
+    chain: &Chain,
+    sources: &ChainDataSources,
+    height: Height,
+) -> anyhow::Result<()> {
     let mut without_receipts = None;
     // Also those that claim only newer blocks: every node has the blocks that begin epochs.
     for source in sources.offers().into_iter().map(|offer| offer.source) {
@@ -148,8 +158,8 @@ async fn from_sources(chain: &Chain, sources: &Sources, height: Height) -> anyho
 
 async fn fetch(
     chain: &Chain,
-    sources: &Sources,
-    source: &Arc<dyn Source>,
+    sources: &ChainDataSources,
+    source: &Arc<dyn ChainDataSource>,
     height: Height,
 ) -> Option<UnverifiedBlock> {
     let block = source.blocks(height, 1).await.ok()?.pop()?;
@@ -158,7 +168,7 @@ async fn fetch(
         block: block.block,
         proof: block.proof,
         receipts: receipts.unwrap_or_default().pop(),
-        failures: None,
+        revert_reasons: None,
     };
     add_failures(chain, sources, source, std::slice::from_mut(&mut found))
         .await
@@ -169,7 +179,7 @@ async fn fetch(
 /// Replaces the stored block, unless the source gave another one.
 async fn offer(
     chain: &Chain,
-    source: &dyn Source,
+    source: &dyn ChainDataSource,
     height: Height,
     found: UnverifiedBlock,
 ) -> anyhow::Result<bool> {

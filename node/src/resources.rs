@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use axolotl_common::registry_api::Resources;
+use axolotl_common::registry_api::NodeResourceUsage;
 use axolotl_engine::engine::FinalityTimes;
 use axolotl_rpc::ReadTimes;
 use axolotl_service::proc_fs;
@@ -31,7 +31,7 @@ pub(crate) struct ResourceMeter {
 struct Reading {
     at: Instant,
     cpu: Duration,
-    found: Option<Resources>,
+    found: Option<NodeResourceUsage>,
 }
 
 impl ResourceMeter {
@@ -57,7 +57,7 @@ impl ResourceMeter {
 
     /// Returns the resources; `None` where the system does not show them. A node on a full disk may not live for a second,
     /// so the first reading does not wait.
-    pub(crate) fn read(&self) -> Option<Resources> {
+    pub(crate) fn read(&self) -> Option<NodeResourceUsage> {
         let mut last = self.last.lock();
         let now = Instant::now();
         let time = now.saturating_duration_since(last.at);
@@ -73,14 +73,14 @@ impl ResourceMeter {
         *last = Reading {
             at: now,
             cpu,
-            found: Some(Resources {
+            found: Some(NodeResourceUsage {
                 cpu_percent: u32::try_from(percent).unwrap_or(u32::MAX),
                 memory_bytes: proc_fs::resident_bytes(pid)?,
                 disk_free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
                 disk_total_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
                 disk_id: (disk.f_fsid ^ (disk.f_fsid >> 32)) as u32,
                 data_bytes: data_bytes(&self.data_dir),
-                reads: self.reads.take(time),
+                read_load: self.reads.take(time),
                 finality: self.finality.summary(now),
             }),
         };

@@ -7,7 +7,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use anyhow::Context;
-use axolotl_chain::{BlockScrubOutcome, Chain, Scrub, ScrubCursor, StorageError};
+use axolotl_chain::{BlockLogScrub, BlockScrubOutcome, Chain, ScrubCursor, StorageError};
 use axolotl_common::Height;
 
 use axolotl_storage::DataDir;
@@ -74,7 +74,7 @@ async fn read_genesis(data: Arc<DataDir>) -> anyhow::Result<()> {
 async fn read_blocks(chain: &Chain) -> anyhow::Result<()> {
     let (damaged, mut scrub) = (
         chain.repairs().subscribe_damaged(),
-        Scrub::new(chain.clone()),
+        BlockLogScrub::new(chain.clone()),
     );
     loop {
         let read = tokio::task::spawn_blocking(move || (read_batch(&mut scrub), scrub));
@@ -109,7 +109,7 @@ async fn read_store(chain: &Chain) -> anyhow::Result<()> {
 }
 
 /// Reads blocks until there is something to do, or enough for now.
-fn read_batch(scrub: &mut Scrub) -> Result<BlockScrubOutcome, StorageError> {
+fn read_batch(scrub: &mut BlockLogScrub) -> Result<BlockScrubOutcome, StorageError> {
     let mut bytes = 0;
     loop {
         match scrub.step()? {

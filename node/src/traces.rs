@@ -39,7 +39,10 @@ async fn join(
     if node.incarnation > 1 || node.chain.head().validators.contains(&node.key) {
         return;
     }
-    let trace = node.label().join_trace(&node.chain.spec().chain.genesis).0;
+    let trace = node
+        .label()
+        .join_trace(&node.chain.spec().chain.genesis_hash)
+        .0;
     let report = |stage: Stage, start: SystemTime| {
         let end = SystemTime::now();
         spans.push(Span {

@@ -98,7 +98,7 @@ fn view(node: &Node) -> View {
 }
 
 fn missing_since(arrival: &VoteArrival) -> Option<Instant> {
-    let signs = [arrival.missing_since, arrival.unanswered_since];
+    let signs = [arrival.behind_others_since, arrival.behind_this_node_since];
     signs.into_iter().flatten().min()
 }
 

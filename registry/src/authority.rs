@@ -268,7 +268,7 @@ pub fn read_or_make_bearer_token(path: &Path) -> Result<TokenFile, SecretError> 
 
 #[cfg(test)]
 mod tests {
-    use axolotl_common::tokens::{TokenId, TokenKey};
+    use axolotl_common::tokens::{TokenDerivationKey, TokenId};
 
     use super::*;
 
@@ -348,7 +348,7 @@ mod tests {
     fn a_token_replaces_another_one() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("sub/join_token");
-        let key = TokenKey::derive(&KeyPair::from_seed(&[9; 32]));
+        let key = TokenDerivationKey::derive(&KeyPair::from_seed(&[9; 32]));
         for number in [1, 1, 2] {
             let token = key.token(TokenId::Issued([number; 8]));
             write_token(&path, &token).unwrap();

@@ -14,7 +14,7 @@ use std::{
 use axolotl_common::{
     KeyPair,
     crypto::domain,
-    tokens::{CaHash, TokenKey},
+    tokens::{CaHash, TokenDerivationKey},
 };
 use axolotl_service::{http_client::REGISTRY_NAME, tls};
 use p256::{SecretKey, elliptic_curve::sec1::ToSec1Point};
@@ -144,7 +144,7 @@ pub struct Derived {
     /// The authority for certificates.
     pub ca: CertificateAuthority,
     /// The key of all tokens, which name the CA.
-    pub tokens: TokenKey,
+    pub tokens: TokenDerivationKey,
 }
 
 impl Derived {
@@ -152,7 +152,7 @@ impl Derived {
     pub fn new(token_key: &[u8; 64], ca_key: &[u8; 64]) -> Self {
         let ca = CertificateAuthority::derive(ca_key);
         Self {
-            tokens: TokenKey::from_signature(token_key).with_ca(ca.hash()),
+            tokens: TokenDerivationKey::from_signature(token_key).with_ca(ca.hash()),
             ca,
         }
     }

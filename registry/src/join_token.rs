@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use anyhow::ensure;
-use axolotl_common::tokens::{SHARED_SECRET_LENGTHS, Token, TokenKey};
+use axolotl_common::tokens::{SHARED_SECRET_LENGTHS, Token, TokenDerivationKey};
 use zeroize::Zeroizing;
 
 use crate::{
@@ -15,10 +15,10 @@ use crate::{
 /// store. Each secret is imported once, so a rotation revokes it even if its file is read-only.
 pub fn import(
     store: &mut Store,
-    key: TokenKey,
+    key: TokenDerivationKey,
     own: &Path,
     shared: Option<&Path>,
-) -> anyhow::Result<TokenKey> {
+) -> anyhow::Result<TokenDerivationKey> {
     let mut found = None;
     if let Some(path) = shared
         && let Some(text) = read_if_there(path)?.map(Zeroizing::new)

@@ -431,7 +431,7 @@ impl Series {
         self.halted.set(status.readiness.halted.is_some().into());
         for (family, notices) in [
             (&self.warnings, &status.warnings),
-            (&self.healing_blocked, &status.readiness.blocked),
+            (&self.healing_blocked, &status.readiness.healing_blocked_by),
         ] {
             family.clear();
             for notice in notices {
@@ -444,8 +444,8 @@ impl Series {
             let labels = ConditionLabels {
                 code: condition.code.clone(),
                 severity: condition.severity.code(),
-                alert: condition.alert.clone().unwrap_or_default(),
-                delay: format!("{}s", condition.delay_s),
+                alert: condition.prometheus_alert.clone().unwrap_or_default(),
+                delay: format!("{}s", condition.alert_delay_s),
             };
             self.conditions.get_or_create(&labels).inc();
         }
@@ -473,10 +473,11 @@ impl Series {
         self.voting.set(margin.map_or(0, |m| m.voting as u64));
         self.quorum.set(status.quorum as u64);
         self.target.set(status.target_nodes as u64);
-        self.spares.set(status.spares.ready as u64);
-        self.target_spares.set(status.spares.target as u64);
-        self.observers.set(status.observers.healthy as u64);
-        self.target_observers.set(status.observers.target as u64);
+        self.spares.set(status.spares.ready_count as u64);
+        self.target_spares.set(status.spares.desired_count as u64);
+        self.observers.set(status.observers.healthy_count as u64);
+        self.target_observers
+            .set(status.observers.desired_count as u64);
         self.reads.set(status.observers.reads_per_second);
         self.epoch.set(status.epoch.0);
         self.height.set(status.height.0);
@@ -491,7 +492,8 @@ impl Series {
         let oldest = awaited.filter_map(age).max().unwrap_or_default();
         self.heartbeat_age.set(oldest.as_secs_f64());
         let upgrade = status.upgrade.as_ref();
-        self.upgraded.set(upgrade.map_or(0, |u| u.upgraded as u64));
+        self.upgraded
+            .set(upgrade.map_or(0, |u| u.upgraded_count as u64));
         for phase in UpgradePhase::ALL {
             let is_now = upgrade.is_some_and(|upgrade| upgrade.phase == phase);
             let label = PhaseLabel {

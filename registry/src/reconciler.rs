@@ -206,7 +206,10 @@ impl Reconciler {
                 self.stop(&instance).await;
                 Ok(())
             }
-            Some(RuntimeCommand::Remove { node, running }) => self.remove(node, running).await,
+            Some(RuntimeCommand::Remove {
+                node,
+                instance_to_stop: running,
+            }) => self.remove(node, running).await,
             Some(RuntimeCommand::DestroyKey(node)) => match self.runtime.destroy_key(&node).await {
                 Ok(()) => {
                     self.registry

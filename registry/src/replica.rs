@@ -6,7 +6,7 @@ pub mod lookout;
 pub mod metrics;
 pub mod witness;
 
-use axolotl_common::tokens::TokenKey;
+use axolotl_common::tokens::TokenDerivationKey;
 use axolotl_service::bearer::BearerToken;
 use reqwest::Url;
 
@@ -26,7 +26,7 @@ pub enum Leadership {
 }
 
 /// Returns the secret that only holders of the authority key can derive.
-pub fn secret(tokens: &TokenKey) -> BearerToken {
+pub fn secret(tokens: &TokenDerivationKey) -> BearerToken {
     tokens
         .replica_secret()
         .parse()

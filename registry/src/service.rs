@@ -38,10 +38,10 @@ use axolotl_common::{
         MembershipResponse, Notice, RegisterRequest, RegisterResponse, SignedDirective,
         StatusResponse,
     },
-    tokens::{TokenId, TokenKey},
+    tokens::{TokenDerivationKey, TokenId},
 };
 use axolotl_registry_core::{
-    CallError, ControlStream, Core, CoreSettings, Moment, Now, Outcome, SentDirectives,
+    CallError, ControlStream, Core, CoreSettings, InputOutcome, Moment, Now, SentDirectives,
     VerifiedCaller,
     instance::{Instance, ListedInstance, RuntimeCommand},
     plan::{Plan, PlanAction},
@@ -81,7 +81,7 @@ pub struct Setup {
     /// Settings of the core.
     pub core: CoreSettings,
     /// The key from which the secrets of all tokens derive.
-    pub token_key: TokenKey,
+    pub token_key: TokenDerivationKey,
     /// What signs for the authority, if its key is not in [`Self::core`].
     pub signing: Option<SigningCommand>,
     /// File into which the join token is written.
@@ -154,12 +154,12 @@ impl Registry {
         if !store.is_shared() {
             // The predecessor has exited, so none of its calls is still to come, and the data may be needed by now.
             stored
-                .retained_data
+                .removed_nodes_kept_data
                 .values_mut()
                 .for_each(|data| data.ordered = None);
         }
         let opened = Core::open(stored, setup.core, StartId::generate(), outside.at());
-        let Outcome {
+        let InputOutcome {
             effects,
             answer: mut core,
         } = opened.map_err(CallError::from)?;
@@ -206,7 +206,7 @@ impl Registry {
     }
 
     /// Returns the key from which the secrets of all tokens derive.
-    pub fn token_key(&self) -> &TokenKey {
+    pub fn token_key(&self) -> &TokenDerivationKey {
         &self.0.outside.token_key
     }
 
@@ -353,7 +353,7 @@ impl Registry {
     /// Passes the core an input that it always answers.
     pub async fn input<T: Send + 'static>(
         &self,
-        input: impl FnOnce(&mut Core, Moment) -> Outcome<T> + Send + 'static,
+        input: impl FnOnce(&mut Core, Moment) -> InputOutcome<T> + Send + 'static,
     ) -> Result<T, ServiceError> {
         self.run(move |owned, outside| {
             let outcome = input(&mut owned.core, outside.at());
@@ -365,7 +365,7 @@ impl Registry {
     /// Passes the core an input that it may refuse. A refused input may have effects, too.
     pub async fn call<T: Send + 'static>(
         &self,
-        input: impl FnOnce(&mut Core, Moment) -> Outcome<Result<T, CallError>> + Send + 'static,
+        input: impl FnOnce(&mut Core, Moment) -> InputOutcome<Result<T, CallError>> + Send + 'static,
     ) -> Result<T, ServiceError> {
         self.run(move |owned, outside| {
             let outcome = input(&mut owned.core, outside.at());
@@ -377,7 +377,11 @@ impl Registry {
 
 impl Owned {
     /// Performs the effects of an outcome; only then its answer may be returned.
-    fn settle<T>(&mut self, outside: &Outside, outcome: Outcome<T>) -> Result<T, ServiceError> {
+    fn settle<T>(
+        &mut self,
+        outside: &Outside,
+        outcome: InputOutcome<T>,
+    ) -> Result<T, ServiceError> {
         outside.perform(&mut self.store, outcome.effects)?;
         outside.publish_keys(&self.core);
         self.review_local_lease();
@@ -416,7 +420,7 @@ impl Registry {
             caller.with_core(move |core, at| core.nodes().frontier(at.now, signed, request));
         let mut response = answer.await?.map_err(CallError::from)?;
 
-        if let (Some(hold), Some(process)) = (&mut response.hold, request.process) {
+        if let (Some(hold), Some(process)) = (&mut response.order_not_to_vote, request.process) {
             caller.sign_hold(hold, signed.key, process).await?;
         }
         Ok(response)

@@ -7,9 +7,9 @@
 //! |---|---|---|
 //! | `meta` | name | format version, store id, genesis (written once), foreign genesis, administrative events, … |
 //! | `nodes` | label | [`NodeRecord`] |
-//! | `managed` | label | [`ManagedRecord`]: desired state, spawn intent and instance |
+//! | `managed` | label | [`StoredManagedNode`]: desired state, spawn intent and instance |
 //! | `records` | number | signed epoch records after the genesis, each written once |
-//! | `starts` | counter, id | [`StartRecord`]: every start of a registry on this store, and those it took over from |
+//! | `starts` | counter, id | [`StoredRegistryStart`]: every start of a registry on this store, and those it took over from |
 //! | `statements` | key | what sealed members stated |
 //! | `tokens` | id | tokens for validators, without their secrets |
 //! | `kept` | label | [`KeptData`]: data of removed nodes that is kept |
@@ -23,15 +23,15 @@ use std::{
 
 use axolotl_common::{
     Appointment, Epoch, PublicKey, SignedRecord,
-    recovery::{Ballot, SignedStatement},
+    recovery::{Ballot, SignedSealStatement},
     registry_api::{Event, EventKind},
     tokens::{Token, TokenId},
 };
 use axolotl_registry_core::{
     features::history::types::KeptData,
-    instance::ManagedRecord,
-    kernel::failover::{Witness, fence_lost_writes},
-    stored::{StartRecord, StoreContents, StoreWrite, StoredGenesis},
+    instance::StoredManagedNode,
+    kernel::failover::{StoreWitness, fence_lost_writes},
+    stored::{StoreContents, StoreWrite, StoredGenesis, StoredRegistryStart},
     types::{
         node::{Equivocation, NodeRecord},
         rights::ValidatorToken,
@@ -314,27 +314,28 @@ impl Store {
     pub fn load(&self) -> Result<StoreContents, StoreError> {
         Ok(StoreContents {
             authority: self.authority()?,
-            starts: self.all(Table::Starts, StartRecord::start)?,
+            registry_starts: self.all(Table::Starts, StoredRegistryStart::start)?,
             nodes: self.all(Table::Nodes, |r: &NodeRecord| r.label.clone())?,
-            managed: self.all(Table::Managed, |r: &ManagedRecord| r.label.clone())?,
+            managed: self.all(Table::Managed, |r: &StoredManagedNode| r.label.clone())?,
             genesis: self.genesis()?,
-            foreign_genesis: self.get_meta("foreign_genesis")?,
-            records: self.all(Table::Records, |signed: &SignedRecord| signed.record.number)?,
+            foreign_genesis_hash: self.get_meta("foreign_genesis")?,
+            epoch_records: self
+                .all(Table::Records, |signed: &SignedRecord| signed.record.number)?,
             epoch: self.get_meta("epoch")?.unwrap_or_default(),
             validator_target: self.get_meta("target")?,
-            highest_number: self.get_meta("highest_number")?.unwrap_or_default(),
+            highest_node_number: self.get_meta("highest_number")?.unwrap_or_default(),
             is_shut_down: self.get_meta("shutdown")?.unwrap_or_default(),
             ballot_state: self.get_meta(LEDGER)?.unwrap_or_default(),
-            statements: self.all(Table::Statements, |signed: &SignedStatement| {
+            seal_statements: self.all(Table::Statements, |signed: &SignedSealStatement| {
                 signed.statement.author
             })?,
             join_token: self.join_token()?,
-            tokens: self.all(Table::Tokens, |t: &ValidatorToken| t.id.clone())?,
-            retained_data: self.all(Table::Kept, |data: &KeptData| data.node.clone())?,
+            validator_tokens: self.all(Table::Tokens, |t: &ValidatorToken| t.id.clone())?,
+            removed_nodes_kept_data: self.all(Table::Kept, |data: &KeptData| data.node.clone())?,
             equivocations: self.all(Table::Equivocations, |found: &Equivocation| {
                 *found.evidence.validator()
             })?,
-            last_swap: self.get_meta("swap")?,
+            last_undelivered_votes_swap: self.get_meta("swap")?,
             seen_releases: self.get_meta("seen_releases")?,
             accepted_loss: self.get_meta("accepted_loss")?.unwrap_or_default(),
             history_floor: self.get_meta("floor")?,
@@ -342,7 +343,7 @@ impl Store {
             newest_backups: self.get_meta("backup")?,
             endorsements: self.get_meta("endorsements")?.unwrap_or_default(),
             upgrade: self.get_meta("upgrade")?,
-            maintenance: self.get_meta("maintenance")?,
+            zone_maintenance: self.get_meta("maintenance")?,
             highest_certificate: self.get_meta("certified")?,
             epoch_ends: self.epoch_ends()?,
         })
@@ -445,7 +446,7 @@ impl Store {
 
     /// Drops the lease and suspends an open recovery, if a witness cannot tell this store from a restored snapshot. It must be the
     /// first write of a term, since any write makes the witness trust what is left.
-    pub fn drop_unwitnessed(&mut self, witness: &Witness) -> Result<(), StoreError> {
+    pub fn drop_unwitnessed(&mut self, witness: &StoreWitness) -> Result<(), StoreError> {
         if witness.trusts_lease() {
             return Ok(());
         }

@@ -89,7 +89,7 @@ async fn a_lost_registry_comes_back_from_a_back_up_that_was_made_while_it_ran() 
         let store = Store::open(&store::directory(&dir.join("new/data")));
         store
             .and_then(|store| store.load())
-            .map(|stored| stored.starts.len())
+            .map(|stored| stored.registry_starts.len())
     })
     .await;
     assert_eq!(

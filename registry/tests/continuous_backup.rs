@@ -5,12 +5,13 @@ use std::{collections::BTreeSet, fs, time::Duration};
 use axolotl_common::{
     Hash, Height, NodeId,
     registry_api::{
-        ArchiveReceipt, BLOCKS_PATH, RegisterResponse, SNAPSHOT_TICKET_HEADER, SnapshotTicket,
+        ArchiveProgressResponse, BLOCKS_PATH, RegisterResponse, SNAPSHOT_TICKET_HEADER,
+        SnapshotReadTicket,
     },
 };
 use axolotl_registry::store::{self, Store};
 use axolotl_registry_core::{
-    stored::StoredTarget,
+    stored::StoredValidatorTarget,
     types::{node::DepartureKind, rights::SeatApproval},
 };
 use axolotl_registry_server::{
@@ -60,7 +61,9 @@ async fn progress_is_shown_and_only_news_changes_the_revision() {
     let revision = async |at_head: bool| {
         let body = json!({"archived": {"height": 7, "timestamp": 1, "at_head": at_head}});
         let answer = post(&api, "/backup/progress", &body).await;
-        answer.json::<ArchiveReceipt>().revision
+        answer
+            .json::<ArchiveProgressResponse>()
+            .registry_backup_revision
     };
 
     let first = revision(false).await;
@@ -107,7 +110,7 @@ async fn frames_are_relayed_at_once_and_concurrent_tickets_differ() {
     let mut times = BTreeSet::new();
     for response in join_all(calls).await {
         let frame = response.unwrap().chunk().await.unwrap().unwrap();
-        let ticket: SnapshotTicket = serde_json::from_slice(&frame).unwrap();
+        let ticket: SnapshotReadTicket = serde_json::from_slice(&frame).unwrap();
         assert!(times.insert(ticket.issued_ms), "{times:?}");
     }
     registry.stop().await;
@@ -158,9 +161,9 @@ async fn the_decisions_in_a_lost_store_are_carried_over() {
     let directory = store::directory(&lost.path().join("data"));
     let opened = wait_for("the store", || async { Store::open(&directory) }).await;
     let mut old = opened.load().unwrap();
-    old.validator_target = Some(StoredTarget {
-        target: 6,
-        setting: 3,
+    old.validator_target = Some(StoredValidatorTarget {
+        requested_validators: 6,
+        configured_validators_at_request: 3,
     });
     // A barred key, whose label a validator of the new store has.
     let barred = old.nodes.get_mut(&NodeId::numbered(2)).unwrap();

@@ -139,7 +139,7 @@ async fn large_bodies_that_never_end_make_room_for_answers() {
     }
     let answer = ControlAnswer {
         node_id: NodeId::numbered(1),
-        number: 1 << 32,
+        directive_number: 1 << 32,
         refusal: Some(Notice::new("x", "x".repeat(1 << 20))),
         recovery: None,
     };
@@ -221,7 +221,7 @@ async fn a_reason_that_could_not_be_read_again_is_refused() {
     for (depth, expected) in [(8, 200), (124, 422)] {
         let data = (0..depth).fold(json!(0), |inner, _| json!([inner]));
         let mut deep = beat(1, depth, 1);
-        deep.unfit = Some(Notice {
+        deep.unfit_reason = Some(Notice {
             data: Some(data),
             ..Notice::new("x", "x")
         });

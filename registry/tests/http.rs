@@ -12,7 +12,7 @@ use axolotl_common::{
         NodeState, Notice, RegisterRequest, RegisterResponse, Role, problem,
     },
     signed_request::{MAX_CLOCK_SKEW_MS, RequestSignature},
-    tokens::{HEADER_TOKEN, Token, TokenKey},
+    tokens::{HEADER_TOKEN, Token, TokenDerivationKey},
 };
 use reqwest::Method;
 
@@ -44,17 +44,20 @@ async fn four_nodes_form_a_genesis_and_are_seen() {
     // Out of order on purpose; the order of validators is by number, the leader first.
     for (i, missing) in [(3, 3), (2, 2), (4, 1)] {
         let mut request = request(i);
-        request.is_leader = i == 2;
+        request.wants_first_seat = i == 2;
         let answer: RegisterResponse = api.register(&key(i), &request).await.json();
-        assert_eq!((answer.waiting_for, answer.genesis), (missing, None));
+        assert_eq!(
+            (answer.registrations_missing, answer.genesis),
+            (missing, None)
+        );
     }
     let found: DiscoverResponse = api.get("/discover").await.json();
     assert_eq!((found.count, found.genesis_hash), (3, None), "{found:?}");
-    let forming = api.status().await.forming.unwrap();
+    let forming = api.status().await.genesis_waits_for.unwrap();
     assert_eq!(forming.code, "nodes_awaited");
     assert_eq!(forming.field("missing"), Some(&1.into()));
     let last = RegisterRequest {
-        is_leader: false,
+        wants_first_seat: false,
         ..request(1)
     };
     let answer: RegisterResponse = api.register(&key(1), &last).await.json();
@@ -78,7 +81,10 @@ async fn four_nodes_form_a_genesis_and_are_seen() {
         let mut beat = beat(i, 1, 10);
         beat.leader = Some(key(3).public());
         let health: HealthResponse = api.beat(&key(i), &beat).await.json();
-        assert_eq!((health.counted, health.state), (true, NodeState::Healthy));
+        assert_eq!(
+            (health.counted_as_heartbeat, health.state),
+            (true, NodeState::Healthy)
+        );
     }
     let status = api.status().await;
     assert_eq!((status.healthy_nodes, status.total_nodes), (4, 4));
@@ -109,7 +115,10 @@ async fn four_nodes_form_a_genesis_and_are_seen() {
 
     // Too late for the genesis: a learner.
     let answer: RegisterResponse = api.register(&key(5), &request(5)).await.json();
-    assert_eq!((answer.role, answer.waiting_for), (Role::Learner, 0));
+    assert_eq!(
+        (answer.role, answer.registrations_missing),
+        (Role::Learner, 0)
+    );
     registry.stop().await;
 }
 
@@ -135,7 +144,8 @@ async fn calls_that_are_not_the_nodes_are_refused() {
     let refused = api.send(join()).await.unwrap().problem(401);
     assert_eq!(refused.kind, problem::JOIN_TOKEN);
     let line = std::fs::read_to_string(&api.join_token).unwrap();
-    let other = TokenKey::derive(&key(99)).token(line.parse::<Token>().unwrap().id().clone());
+    let other =
+        TokenDerivationKey::derive(&key(99)).token(line.parse::<Token>().unwrap().id().clone());
     let signature = RequestSignature::new(&key(1), "POST", "/register", &body, now_ms(), 1);
     for proof in [
         line.trim().to_owned(),
@@ -170,14 +180,14 @@ async fn calls_that_are_not_the_nodes_are_refused() {
     api.beat(&key(1), &restarted).await.problem(409);
 
     let mut unfit = beat(1, 6, 1);
-    unfit.unfit = Some(Notice::new("unfit_missing_log", "its log is gone"));
+    unfit.unfit_reason = Some(Notice::new("unfit_missing_log", "its log is gone"));
     assert_eq!(api.beat(&key(1), &unfit).await.status, 200);
     let status = api.status().await;
     let node = &status.nodes[&NodeId::numbered(1)];
     assert_eq!(node.state, NodeState::Unfit);
-    assert_eq!(node.detail.as_deref(), Some("its log is gone"));
-    assert_eq!(node.reason.as_deref(), Some("unfit"));
-    let data = node.reason_data.as_ref().unwrap();
+    assert_eq!(node.state_explanation.as_deref(), Some("its log is gone"));
+    assert_eq!(node.state_reason_code.as_deref(), Some("unfit"));
+    let data = node.state_reason_data.as_ref().unwrap();
     assert_eq!(data["why"]["code"], "unfit_missing_log");
     assert!(!node.is_healthy);
 
@@ -329,7 +339,7 @@ async fn labels_leaders_and_volumes_are_kept_apart() {
         request
     };
     let two_leaders = api
-        .register(&key(3), &with(3, &|r| r.is_leader = true))
+        .register(&key(3), &with(3, &|r| r.wants_first_seat = true))
         .await
         .problem(422);
     assert_eq!(two_leaders.code, "two_leaders");
@@ -448,12 +458,15 @@ async fn bare_heartbeats_count_only_when_they_are_signed() {
         assert_eq!(joined.status.is_success(), open, "{joined:?}");
         api.register_all(1).await;
         let health: HealthResponse = api.get("/health?node_id=node1").await.json();
-        assert!(!health.counted, "any web page can send this: {health:?}");
+        assert!(
+            !health.counted_as_heartbeat,
+            "any web page can send this: {health:?}"
+        );
         let path = "/health?node_id=node1";
         let signed = api.signed_get(&key(1), path);
         let health: HealthResponse = api.send(signed).await.unwrap().json();
-        assert!(health.counted);
-        assert_eq!(api.status().await.registration, word);
+        assert!(health.counted_as_heartbeat);
+        assert_eq!(api.status().await.registration_mode, word);
         assert_eq!(api.status().await.warnings.len(), usize::from(open));
         registry.stop().await;
     }

@@ -6,7 +6,7 @@ use crate::support::{
     Answer, Calls, TestRegistry, beat, key, next_counter, now_ms, request, wait_for,
 };
 use axolotl_common::{
-    ChainRef, CommitCertificate, Epoch, Fork, Hash, Height, Round, SignedRecord, Versions,
+    ChainRef, CommitCertificate, Epoch, Fork, Hash, Height, Round, SignedRecord, SupportedVersions,
     certificate::{VoteKind, vote_sign_bytes},
     registry_api::{
         FrontierRequest, FrontierResponse, Heartbeat, MembershipResponse, PlanResponse,
@@ -46,7 +46,7 @@ impl Nodes {
         loop {
             self.beat(nodes).await;
             let membership = self.membership().await;
-            if let Some(number) = membership.pending {
+            if let Some(number) = membership.pending_record_epoch {
                 let records = membership.records;
                 assert_eq!(records[0].record.number, number);
                 return records[0].clone();
@@ -66,7 +66,7 @@ impl Nodes {
         let membership = self.membership().await;
         let chain = ChainRef {
             id: membership.chain_id.unwrap().into(),
-            genesis: membership.genesis_hash.unwrap(),
+            genesis_hash: membership.genesis_hash.unwrap(),
         };
         let mut certificate = CommitCertificate {
             epoch: self.epoch,
@@ -202,7 +202,10 @@ async fn a_learner_is_added_once_caught_up_and_the_scale_target_survives_a_resta
     let answer: PlanResponse = answer.json();
     assert_eq!((answer.target_nodes, answer.voting_nodes), (5, 4));
     assert!(
-        answer.plan.iter().any(|waits| waits.code == "others"),
+        answer
+            .planned_work
+            .iter()
+            .any(|waits| waits.code == "others"),
         "{answer:?}"
     );
     registry.stop().await;
@@ -220,7 +223,11 @@ async fn a_learner_is_added_once_caught_up_and_the_scale_target_survives_a_resta
     };
     nodes.api.beat(&key(5), &syncing).await;
     nodes.beat(&[1, 2, 3, 4]).await;
-    assert_eq!(nodes.membership().await.pending, None, "not caught up");
+    assert_eq!(
+        nodes.membership().await.pending_record_epoch,
+        None,
+        "not caught up"
+    );
     let record = nodes.pending(&[1, 2, 3, 4, 5]).await;
     assert_eq!(
         names(&record),
@@ -232,7 +239,7 @@ async fn a_learner_is_added_once_caught_up_and_the_scale_target_survives_a_resta
     );
     let reference = ChainRef {
         id: chain.chain_id.unwrap().into(),
-        genesis: chain.genesis_hash.unwrap(),
+        genesis_hash: chain.genesis_hash.unwrap(),
     };
     assert!(record.verify(&reference, &authority));
     assert_eq!(chain.epoch, Some(Epoch(0)));
@@ -241,7 +248,10 @@ async fn a_learner_is_added_once_caught_up_and_the_scale_target_survives_a_resta
     registry.stop().await;
     let registry = TestRegistry::start(dir.path(), &["--scale-interval", "100ms"]).await;
     nodes.api = registry.api();
-    assert_eq!(nodes.membership().await.pending, Some(record.record.number));
+    assert_eq!(
+        nodes.membership().await.pending_record_epoch,
+        Some(record.record.number)
+    );
     nodes.epoch = record.record.number;
     nodes.seq += 1_000;
     // One that may lie does not make it true.
@@ -250,7 +260,10 @@ async fn a_learner_is_added_once_caught_up_and_the_scale_target_survives_a_resta
     nodes.beat(&[1]).await;
     let membership = nodes.membership().await;
     assert_eq!(membership.epoch, Some(record.record.number));
-    assert_eq!((membership.pending, membership.quorum), (None, 4));
+    assert_eq!(
+        (membership.pending_record_epoch, membership.quorum),
+        (None, 4)
+    );
     registry.stop().await;
 }
 
@@ -374,9 +387,9 @@ async fn a_fork_whose_record_lost_its_block_is_signed_again() {
     let dir = tempfile::tempdir().unwrap();
     let (registry, mut nodes) = four(dir.path()).await;
     for i in 1..=4 {
-        let versions = Versions {
+        let versions = SupportedVersions {
             fork: Fork(3),
-            ..Versions::default()
+            ..SupportedVersions::default()
         };
         let request = RegisterRequest {
             versions,
@@ -391,7 +404,9 @@ async fn a_fork_whose_record_lost_its_block_is_signed_again() {
     nodes.admin(Method::POST, "/nodes/node2/drain", "").await;
     nodes.epoch = wait_for("a record without node2", || async {
         let membership = nodes.membership().await;
-        let newer = membership.pending.filter(|number| *number > lost.number);
+        let newer = membership
+            .pending_record_epoch
+            .filter(|number| *number > lost.number);
         newer.ok_or(membership)
     })
     .await;
@@ -419,7 +434,7 @@ async fn a_store_that_is_older_than_the_chain_does_nothing() {
         .await;
     assert_eq!(answer.status, StatusCode::ACCEPTED);
     nodes.beat(&[1, 2, 3, 4]).await;
-    assert_eq!(nodes.membership().await.pending, None);
+    assert_eq!(nodes.membership().await.pending_record_epoch, None);
     registry.stop().await;
 }
 
@@ -433,8 +448,8 @@ async fn a_member_whose_votes_do_not_arrive_is_shown_until_they_do() {
             let report = |other: u8| VoteReport {
                 validator: key(other).public(),
                 height: Height(if other == 4 && missed { 90 } else { 100 }),
-                age_ms: 9_000,
-                missing_ms: (other == 4 && missed).then_some(8_500),
+                last_vote_age_ms: 9_000,
+                votes_missing_for_ms: (other == 4 && missed).then_some(8_500),
             };
             let beat = Heartbeat {
                 votes: (1..=4).filter(|other| *other != i).map(report).collect(),
@@ -531,7 +546,7 @@ async fn a_change_waits_until_the_machine_with_the_authority_key_signs() {
     .await;
     let chain = ChainRef {
         id: membership.chain_id.unwrap().into(),
-        genesis: membership.genesis_hash.unwrap(),
+        genesis_hash: membership.genesis_hash.unwrap(),
     };
     assert!(membership.records[0].verify(&chain, &authority.public()));
     assert_eq!(membership.records[0].record, record.record);

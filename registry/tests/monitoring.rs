@@ -2,7 +2,7 @@
 
 use axolotl_common::{
     NodeId,
-    registry_api::{Incident, IncidentsResponse, SamplesResponse},
+    registry_api::{Incident, IncidentsResponse, TimeSeriesResponse},
 };
 
 use crate::support::{Calls, TestRegistry, beat, key, unhealthy_after, wait_for};
@@ -38,10 +38,7 @@ async fn an_incident_is_still_there_after_a_restart() {
     let registry = TestRegistry::start(dir.path(), &[]).await;
     let after = incident_of(&registry.api(), 4).await.unwrap();
     assert!(
-        before
-            .timeline
-            .iter()
-            .all(|step| after.timeline.contains(step)),
+        before.steps.iter().all(|step| after.steps.contains(step)),
         "{before:#?} {after:#?}"
     );
     registry.stop().await;
@@ -53,8 +50,11 @@ async fn samples_have_a_range_and_an_unknown_one_is_refused() {
     let registry = TestRegistry::start(dir.path(), &[]).await;
     let api = registry.api();
     for query in ["", "?range=10m", "?range=24h&nodes=node1,%3F"] {
-        let samples: SamplesResponse = api.get(&format!("/samples{query}")).await.json();
-        assert_eq!(samples.step_s, 10, "{query}: the registry is young");
+        let samples: TimeSeriesResponse = api.get(&format!("/samples{query}")).await.json();
+        assert_eq!(
+            samples.sample_interval_s, 10,
+            "{query}: the registry is young"
+        );
     }
     let refused = api.get("/samples?range=2d").await.problem(422);
     assert!(refused.detail.contains("`24h`"), "{refused:?}");

@@ -180,7 +180,7 @@ async fn crashed_nodes_come_back_stopped_ones_do_not() {
     signal(machine.pid("node1"), Signal::KILL);
     wait_for("a crash loop that is seen", || async {
         let node = api.status().await.nodes[&NodeId::numbered(1)].clone();
-        let how = node.reason_data.as_ref().map(|data| &data["how"]);
+        let how = node.state_reason_data.as_ref().map(|data| &data["how"]);
         let expected = serde_json::json!({"code": "exit_code", "data": {"status": 3}});
         if node.state == NodeState::Failed && how == Some(&expected) {
             Ok(())

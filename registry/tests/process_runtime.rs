@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use axolotl_common::{KeyPair, NodeId, tokens::TokenKey};
+use axolotl_common::{KeyPair, NodeId, tokens::TokenDerivationKey};
 use axolotl_registry::runtime::{
     PortBases, ProcessLimits, ProcessOptions, ProcessRuntime, Runtime, SpawnSpec, change_queue,
 };
@@ -29,7 +29,7 @@ fn runtime(nodes_dir: &Path, store: &str, binary: PathBuf) -> ProcessRuntime {
             rpc: base,
         },
         registry_url: format!("http://127.0.0.1:{}", ports::free_port().unwrap()),
-        tokens: TokenKey::derive(&KeyPair::generate()),
+        tokens: TokenDerivationKey::derive(&KeyPair::generate()),
         limits: ProcessLimits::default(),
         files: Vec::new(),
         environment: vec![("STATE_HISTORY".to_owned(), "1h".to_owned())],
@@ -40,15 +40,15 @@ fn runtime(nodes_dir: &Path, store: &str, binary: PathBuf) -> ProcessRuntime {
 fn spec(number: u64, release: Option<&str>) -> SpawnSpec {
     SpawnSpec {
         node: NodeId::numbered(number),
-        number,
-        generation: 1,
-        leader: false,
+        node_number: number,
+        spawn_attempt: 1,
+        is_first_genesis_validator: false,
         observer: false,
-        archive: false,
+        is_archive_node: false,
         home_machine: None,
-        reserved_zone: None,
-        zones: Vec::new(),
-        release: release.map(str::to_owned),
+        zone_under_maintenance: None,
+        preferred_zones: Vec::new(),
+        program_path_or_image: release.map(str::to_owned),
     }
 }
 
@@ -180,7 +180,7 @@ async fn the_settings_of_an_archive_override_node_env() {
     for (number, archive, expected) in [(1, false, "1h"), (2, true, "all all full")] {
         runtime
             .spawn(&SpawnSpec {
-                archive,
+                is_archive_node: archive,
                 ..spec(number, None)
             })
             .await

@@ -75,8 +75,15 @@ async fn a_lost_quorum_is_shown_with_what_is_missing() {
         api.status().await.recovery.ok_or(())
     })
     .await;
-    assert_eq!((shown.validators, shown.quorum, shown.needed), (4, 3, 2));
-    assert_eq!((shown.survivors, shown.margin), (0, -2));
+    assert_eq!(
+        (
+            shown.validator_count,
+            shown.quorum,
+            shown.required_survivors
+        ),
+        (4, 3, 2)
+    );
+    assert_eq!((shown.survivor_count, shown.tolerated_liars), (0, -2));
     registry.stop().await;
 }
 
@@ -92,12 +99,12 @@ async fn a_refused_registry_does_nothing_and_says_so() {
     // Two of four have met a start that this store does not know: one more than may lie.
     for i in 1..=2 {
         let met = RegistryStart {
-            counter: 7,
+            start_number: 7,
             id: StartId([7; 16]),
         };
         let answer = ControlAnswer {
             node_id: NodeId::numbered(i.into()),
-            number: 1,
+            directive_number: 1,
             refusal: Some(Notice::new("other_store", "it is older")),
             recovery: Some(Box::new(RecoveryAnswer {
                 newest_registry_start: Some(met),
@@ -116,13 +123,16 @@ async fn a_refused_registry_does_nothing_and_says_so() {
         .json(&serde_json::json!({ "target_nodes": 3 }));
     assert_eq!(api.send(call).await.unwrap().status, 202);
     let plan = wait_for("a plan", || async {
-        let plan = api.status().await.plan;
+        let plan = api.status().await.planned_work;
         if plan.is_empty() { Err(plan) } else { Ok(plan) }
     })
     .await;
     assert!(plan.len() == 1 && plan[0].code == "refused", "{plan:?}");
     let membership: MembershipResponse = api.get("/membership").await.json();
-    assert_eq!((membership.records.len(), membership.pending), (1, None));
+    assert_eq!(
+        (membership.records.len(), membership.pending_record_epoch),
+        (1, None)
+    );
     registry.stop().await;
 }
 
@@ -134,14 +144,14 @@ async fn answers_are_bounded() {
     api.register_all(1).await;
     let answer = ControlAnswer {
         node_id: NodeId::numbered(1),
-        number: 1,
+        directive_number: 1,
         refusal: None,
         recovery: Some(Box::new(RecoveryAnswer::default())),
     };
     let call = api.signed(&key(1), Method::POST, "/control/answers", &answer);
     assert_eq!(api.send(call).await.unwrap().status, 202);
     let start = |counter| RegistryStart {
-        counter,
+        start_number: counter,
         id: StartId([7; 16]),
     };
     let ballot = |counter, attempt| Ballot {
@@ -156,7 +166,7 @@ async fn answers_are_bounded() {
     ] {
         let recovery = RecoveryAnswer {
             newest_registry_start: met,
-            promised,
+            promised_ballot: promised,
             ..RecoveryAnswer::default()
         };
         let answer = ControlAnswer {

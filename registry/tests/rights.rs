@@ -10,7 +10,7 @@ use axolotl_common::{
         DiscoverResponse, NodeStatus, RegisterResponse, Role, TokenIssued, TokenRequest,
         TokensResponse, problem,
     },
-    tokens::{Token, TokenKey},
+    tokens::{Token, TokenDerivationKey},
 };
 use axolotl_registry::authority::read_key;
 use reqwest::Method;
@@ -42,7 +42,7 @@ impl Calls {
         let authority = read_key(&dir.join("data/authority_key"), None)
             .unwrap()
             .unwrap();
-        let token = TokenKey::derive(&authority).token(issued.id);
+        let token = TokenDerivationKey::derive(&authority).token(issued.id);
         let file = dir.join(token.id().to_string());
         fs::write(&file, &*token.reveal()).unwrap();
         let calls = Self {
@@ -62,16 +62,16 @@ async fn the_join_token_makes_nobody_a_validator() {
     let api = registry.api();
     // The first that come are strangers: one claims to lead, one has the label of a later node.
     let mut first = request(STRANGER);
-    first.is_leader = true;
+    first.wants_first_seat = true;
     let joined: RegisterResponse = api.register(&key(STRANGER), &first).await.json();
     assert!(
         joined.message.contains("nodes approve"),
         "{}",
         joined.message
     );
-    assert_eq!(joined.waiting_for, 4);
+    assert_eq!(joined.registrations_missing, 4);
     api.register_all(3).await;
-    let forming = api.status().await.forming.unwrap();
+    let forming = api.status().await.genesis_waits_for.unwrap();
     assert!(
         forming.message.contains(joined.node_id.as_str()),
         "{forming:?}"
@@ -182,7 +182,7 @@ async fn a_token_for_a_validator_works_once() {
     let (_, secret) = line.split_once('.').unwrap();
     assert!(!String::from_utf8_lossy(&listed.body).contains(secret));
     let listed: TokensResponse = listed.json();
-    let used = listed.validators.iter().find(|t| t.id == *token.id());
+    let used = listed.validator_tokens.iter().find(|t| t.id == *token.id());
     assert!(used.unwrap().used_by.is_some(), "{listed:?}");
     api.get("/tokens").await.problem(401);
     registry.stop().await;

@@ -103,16 +103,25 @@ async fn every_stream_begins_with_all_starts_of_the_store() {
     let first = async |api: &Calls| {
         let mut stream = open(api).await.unwrap();
         match first_directive(&mut stream).await.directive {
-            Directive::Meet { starts, take_over } => (starts, take_over),
+            Directive::Meet {
+                registry_start_history: starts,
+                take_over,
+            } => (starts, take_over),
             other => panic!("{other:?} came first"),
         }
     };
     let (before, take_over) = first(&api).await;
-    assert_eq!((before.len(), before[0].counter, take_over), (1, 1, false));
+    assert_eq!(
+        (before.len(), before[0].start_number, take_over),
+        (1, 1, false)
+    );
     registry.stop().await;
     let registry = TestRegistry::start(dir.path(), &[]).await;
     let (after, _) = first(&registry.api()).await;
-    assert_eq!((after.len(), after[0], after[1].counter), (2, before[0], 2));
+    assert_eq!(
+        (after.len(), after[0], after[1].start_number),
+        (2, before[0], 2)
+    );
     registry.stop().await;
 }
 
@@ -136,7 +145,7 @@ async fn orders_are_signed_and_their_numbers_grow_over_restarts() {
         .authority_key;
     assert!(first.verify(&authority) && second.verify(&authority));
     assert_eq!((first.chain_id, first.to), (0, key(1).public()));
-    assert!(second.number > first.number);
+    assert!(second.sequence_number > first.sequence_number);
     let Directive::Peers { peers } = &second.directive else {
         panic!("{second:?}");
     };
@@ -152,7 +161,7 @@ async fn orders_are_signed_and_their_numbers_grow_over_restarts() {
 
     let answer = ControlAnswer {
         node_id: NodeId::numbered(1),
-        number: third.number,
+        directive_number: third.sequence_number,
         refusal: None,
         recovery: None,
     };
@@ -164,13 +173,13 @@ async fn orders_are_signed_and_their_numbers_grow_over_restarts() {
 
     let registry = TestRegistry::start(dir.path(), &[]).await;
     let api = registry.api();
-    let call = api.signed_get(&key(1), &control_path(third.number));
+    let call = api.signed_get(&key(1), &control_path(third.sequence_number));
     let fourth = next_peers(&mut call.send().await.unwrap()).await;
     assert!(
-        fourth.number > third.number,
+        fourth.sequence_number > third.sequence_number,
         "{} after {}",
-        fourth.number,
-        third.number
+        fourth.sequence_number,
+        third.sequence_number
     );
     registry.stop().await;
 }
@@ -229,19 +238,19 @@ async fn a_registry_on_an_older_store_is_heard() {
     );
     api.register_all(3).await;
     let second = next_peers(&mut stream).await;
-    let numbers = (first.number, second.number);
+    let numbers = (first.sequence_number, second.sequence_number);
     assert!(numbers.0 > took && numbers.1 > numbers.0, "{numbers:?}");
 
     // Another node's numbers are not raised by it, and none can be brought near overflow.
     let mut other = open(2, control_path(0)).await.unwrap();
-    let number = next_peers(&mut other).await.number;
+    let number = next_peers(&mut other).await.sequence_number;
     assert!(number < 2 << 32, "{number}");
     for after in [MAX_DIRECTIVE_NUMBER + 1, u64::MAX] {
         let refused = open(2, control_path(after)).await.unwrap();
         assert_eq!(refused.status(), 422);
     }
     let mut last = open(2, control_path(MAX_DIRECTIVE_NUMBER)).await.unwrap();
-    assert!(next_peers(&mut last).await.number > MAX_DIRECTIVE_NUMBER);
+    assert!(next_peers(&mut last).await.sequence_number > MAX_DIRECTIVE_NUMBER);
     // It is part of what is signed.
     let call = api.signed_get(&key(1), "/control");
     let mut forged = call.build().unwrap();
@@ -269,10 +278,10 @@ async fn silence_is_noticed_at_its_deadline() {
     // A peer's report makes it unreachable instead.
     api.beat(&key(1), &beat(1, 2, 1)).await;
     let mut word = beat(2, 1, 1);
-    word.reachable = vec![key(1).public()];
+    word.reachable_peers = vec![key(1).public()];
     wait_for("node1 unreachable", || async {
         let mut word = word.clone();
-        word.seq = now_ms();
+        word.sequence_number = now_ms();
         api.beat(&key(2), &word).await;
         let node = api.status().await.nodes[&NodeId::numbered(1)].clone();
         if node.state == NodeState::Unreachable {

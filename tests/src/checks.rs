@@ -288,7 +288,7 @@ mod tests {
         let key = KeyPair::from_seed(&[1; 32]);
         let chain = ChainRef {
             id: ChainId(1),
-            genesis: Hash([0; 32]),
+            genesis_hash: Hash([0; 32]),
         };
         for (node, block) in blocks.into_iter().enumerate() {
             let directory = home.path().join(format!("node{node}/data/consensus"));

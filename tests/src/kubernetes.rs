@@ -414,7 +414,7 @@ impl KubernetesCluster {
                 holds(&labels) && voting == labels.len(),
                 "{labels:?}, {voting} vote: {}, plan {:?}",
                 states(&status),
-                status.plan
+                status.planned_work
             );
             Ok(labels)
         })
@@ -465,7 +465,7 @@ impl KubernetesCluster {
     /// After the deadline, with the registry's plan.
     pub async fn pods_at_rest(&self) -> anyhow::Result<BTreeMap<String, Pod>> {
         wait::until_polling("the registry to be at rest", MOVED, POLL, async || {
-            let plan = self.status().await?.plan;
+            let plan = self.status().await?.planned_work;
             ensure!(plan.is_empty(), "{plan:?}");
             self.reported_validator_pods().await
         })

@@ -356,7 +356,7 @@ impl Liar {
         };
         let signature = self.key.sign(&proposal.sign_bytes(&self.spec.chain));
         let message = Message {
-            copy: u64::from_le_bytes(random_bytes()),
+            copy_number: u64::from_le_bytes(random_bytes()),
             payload: Payload::Proposal {
                 proposal: SignedProposal {
                     proposal,

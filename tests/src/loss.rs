@@ -56,7 +56,7 @@ impl Timeline {
 pub fn words(status: &StatusResponse) -> String {
     match &status.recovery {
         Some(recovery) => format!("{:?}: {}", recovery.phase, recovery.summary),
-        None => format!("no recovery; about {:?}", status.plan),
+        None => format!("no recovery; about {:?}", status.planned_work),
     }
 }
 
@@ -155,12 +155,12 @@ pub async fn nothing_done(
 ) -> anyhow::Result<()> {
     let now: MembershipResponse = cluster.get("/membership").await?;
     ensure!(
-        now.records.len() == records && now.pending.is_none(),
+        now.records.len() == records && now.pending_record_epoch.is_none(),
         "a record was signed: {now:?}"
     );
     for label in survivors {
         let own = cluster.own_status(label).await?;
-        ensure!(own.sealed.is_none(), "{label} is sealed: {own:?}");
+        ensure!(own.sealed_epoch.is_none(), "{label} is sealed: {own:?}");
     }
     Ok(())
 }

@@ -35,7 +35,11 @@ pub async fn wait_at_rest(
     let before = status().await?.nodes;
     wait::until("the validators to be at rest", deadline, async || {
         let now = status().await?;
-        ensure!(now.plan.is_empty(), "planned: {:?}", now.plan);
+        ensure!(
+            now.planned_work.is_empty(),
+            "planned: {:?}",
+            now.planned_work
+        );
         let nodes = now.nodes.values();
         let validators: Vec<_> = nodes.filter(|node| node.role == Role::Validator).collect();
         let (count, target) = (validators.len(), now.target_nodes);

@@ -14,7 +14,7 @@ use alloy_primitives::Bytes;
 use anyhow::{Context, ensure};
 use axolotl_client::accounts::Account;
 use axolotl_common::{
-    BlockProof, Epoch, Height, KeyPair, PublicKey,
+    Epoch, FinalityProof, Height, KeyPair, PublicKey,
     genesis::{DEV_CHAIN_ID, GenesisDocument},
 };
 use axolotl_ledger::{Block, Transaction};
@@ -80,7 +80,7 @@ impl Middleman {
             chain,
             height,
             oldest: Height(1),
-            head: chain.genesis,
+            head: chain.genesis_hash,
             epoch: Epoch(0),
             sealed: None,
             unfit: false,
@@ -226,7 +226,7 @@ fn forge_receipts(encoded: &mut Bytes) -> anyhow::Result<()> {
 }
 
 fn forge_block(sent: &mut SyncBlock, deceit: Deceit) -> anyhow::Result<()> {
-    if let (Deceit::ForgesCertificate, BlockProof::Certificate(certificate)) =
+    if let (Deceit::ForgesCertificate, FinalityProof::Certificate(certificate)) =
         (deceit, &mut sent.proof)
     {
         certificate.signatures[0].1.0[7] ^= 1;

@@ -144,7 +144,11 @@ impl Rogue {
         status: Vec<u8>,
         is_deaf: bool,
     ) -> anyhow::Result<Self> {
-        let base = format!("axolotl/{}/{}", chain.id, &chain.genesis.to_string()[2..10]);
+        let base = format!(
+            "axolotl/{}/{}",
+            chain.id,
+            &chain.genesis_hash.to_string()[2..10]
+        );
         let gossip = gossip(&base)?;
         let raw = |index: usize| {
             let name = StreamProtocol::new(PROTOCOLS[index]);

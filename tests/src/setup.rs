@@ -48,12 +48,12 @@ pub(crate) fn states(status: &StatusResponse) -> String {
             let state = if node.state == NodeState::Healthy {
                 "healthy".to_owned()
             } else {
-                format!("{:?} {:?}", node.state, node.detail)
+                format!("{:?} {:?}", node.state, node.state_explanation)
             };
             format!("{} {state} at {}", node.id, node.height)
         })
         .collect();
-    format!("[{}] {:?}", nodes.join(", "), status.forming)
+    format!("[{}] {:?}", nodes.join(", "), status.genesis_waits_for)
 }
 
 /// Takes a machine-wide lock, which is held until the file is dropped.

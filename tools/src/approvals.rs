@@ -20,8 +20,8 @@ use axolotl_client::{
     options::OutputArgs, output, password::PasswordArgs, table, wallet::store::create_exclusive,
 };
 use axolotl_common::{
-    Approval, Decision, Epoch, KeyPair, PublicKey, SignedRecord, key_file, membership::RecordKind,
-    registry_api::ChangeReport,
+    ApprovableDecision, Approval, Epoch, KeyPair, PublicKey, SignedRecord, key_file,
+    membership::RecordKind, registry_api::PendingRecordReport,
 };
 use axolotl_ledger::ChainSpec;
 use axolotl_service::user_file;
@@ -62,7 +62,7 @@ impl ChangesArgs {
     pub(crate) async fn show(
         &self,
         sources: &Sources,
-        is_meant: fn(&ChangeReport) -> bool,
+        is_meant: fn(&PendingRecordReport) -> bool,
         none: &str,
     ) -> anyhow::Result<()> {
         let mut changes = self.pending.open(sources)?.changes().await?;
@@ -165,7 +165,11 @@ impl Approver {
     }
 
     /// Returns how many holders of offline keys have yet to approve.
-    pub(crate) fn missing_holders(&self, decision: &Decision, approvals: &[Approval]) -> usize {
+    pub(crate) fn missing_holders(
+        &self,
+        decision: &ApprovableDecision,
+        approvals: &[Approval],
+    ) -> usize {
         let approves = |key: &&PublicKey| {
             approvals
                 .iter()
@@ -186,11 +190,14 @@ impl Approver {
         epoch: u64,
         disown: Option<u64>,
         file: &Path,
-    ) -> anyhow::Result<(Decision, Vec<Approval>)> {
+    ) -> anyhow::Result<(ApprovableDecision, Vec<Approval>)> {
         let epoch = Epoch(epoch);
         let decision = match disown.map(Epoch) {
-            Some(timeline) => Decision::Disown { epoch, timeline },
-            None => Decision::DataLoss { epoch },
+            Some(timeline) => ApprovableDecision::Disown {
+                epoch_in_force: epoch,
+                disowned_timeline: timeline,
+            },
+            None => ApprovableDecision::DataLoss { lost_epoch: epoch },
         };
 
         let mut approvals = read_decision(file)?.unwrap_or_default();
@@ -207,7 +214,7 @@ impl Approver {
         signed: &mut SignedRecord,
         file: &Path,
         records: &RecordsArgs,
-    ) -> anyhow::Result<Decision> {
+    ) -> anyhow::Result<ApprovableDecision> {
         let chain = &self.spec.chain;
         records.reserve_epoch(
             self.key.path(),
@@ -215,7 +222,7 @@ impl Approver {
             signed.record.number,
             signed.record.hash(chain),
         )?;
-        let decision = Decision::Record {
+        let decision = ApprovableDecision::Record {
             hash: signed.record.hash(chain),
         };
         self.key

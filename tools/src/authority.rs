@@ -187,7 +187,10 @@ async fn approve(args: &ApproveArgs, sources: &Sources) -> anyhow::Result<()> {
     let changes = pending.changes().await?;
     let epoch = Epoch(args.epoch);
     let is_meant = |Reviewed { report: change, .. }: &&Reviewed| {
-        change.epoch == epoch && args.record.is_none_or(|record| record == change.record)
+        change.epoch == epoch
+            && args
+                .record
+                .is_none_or(|record| record == change.record_hash)
     };
     let mut meant = changes.iter().filter(is_meant);
     let Some(change) = meant.next() else {

@@ -402,7 +402,7 @@ impl Job {
         let has_key = session.save_registry(line.current()).await?;
         let mut catalog = session.archive.outline()?;
         // A full base, from nodes that are too old for packs, has the history itself.
-        let mut is_packing = new.contents.older_blocks == 0;
+        let mut is_packing = new.contents.older_block_count == 0;
         while is_packing {
             let step = Box::pin(packing::step(
                 &session,

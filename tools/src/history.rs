@@ -14,7 +14,7 @@ use axolotl_client::{
 };
 use axolotl_common::{
     BlockRanges, NodeId, ProcessId,
-    registry_api::{HISTORY_OFFERS_PATH, HistoryOffer, HistoryWork},
+    registry_api::{HISTORY_OFFERS_PATH, HistoryOffer, HistoryOfferResponse},
 };
 use axolotl_ledger::ChainSpec;
 use axolotl_storage::genesis_file::GenesisSummary;
@@ -50,15 +50,15 @@ impl<'a> HistoryReader<'a> {
     }
 
     /// Asks which blocks are missing, and takes no request.
-    pub(crate) async fn ask(&self) -> anyhow::Result<HistoryWork> {
+    pub(crate) async fn ask(&self) -> anyhow::Result<HistoryOfferResponse> {
         self.offer(None).await
     }
 
-    async fn offer(&self, holds: Option<BlockRanges>) -> anyhow::Result<HistoryWork> {
+    async fn offer(&self, holds: Option<BlockRanges>) -> anyhow::Result<HistoryOfferResponse> {
         let offer = HistoryOffer {
-            reader: self.id,
+            reader_process: self.id,
             node: self.node.clone(),
-            holds,
+            offered_blocks: holds,
         };
         let deadline = Instant::now() + REGISTRY_TIMEOUT;
         loop {
@@ -90,9 +90,9 @@ impl<'a> HistoryReader<'a> {
         loop {
             let holds = history.holds();
             let work = self.offer(Some(holds.clone())).await?;
-            let left = work.missing.intersection(&holds);
+            let left = work.missing_blocks.intersection(&holds);
             if left.is_empty() || (work.request.is_none() && asked.elapsed() > IDLE_TIMEOUT) {
-                return Ok(work.missing);
+                return Ok(work.missing_blocks);
             }
             let total = bar.length().unwrap_or(0).max(left.count());
             bar.set_length(total);
@@ -100,8 +100,8 @@ impl<'a> HistoryReader<'a> {
             let Some(request) = work.request else {
                 continue;
             };
-            let data =
-                hex::decode(&request.data).context("the registry relayed an invalid request")?;
+            let data = hex::decode(&request.request_hex)
+                .context("the registry relayed an invalid request")?;
             let mut read = pin!(spawn_blocking(move || (history.answer(&data), history)));
             let (answer, back) = loop {
                 // A backup may take hours to reach a block. The node asks again, and the offer must not lapse meanwhile.
@@ -125,7 +125,7 @@ impl<'a> HistoryReader<'a> {
 /// Returns the bytes that a block takes in memory.
 pub(crate) fn size_of_block(block: &UnverifiedBlock) -> usize {
     let receipts = block.receipts.as_ref().map_or(0, |receipts| receipts.len());
-    let failures = block.failures.as_ref().map_or(0, Vec::len);
+    let failures = block.revert_reasons.as_ref().map_or(0, Vec::len);
     size_of::<UnverifiedBlock>() + block.block.len() + block.proof.size() + receipts + failures
 }
 

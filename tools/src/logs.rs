@@ -121,7 +121,10 @@ fn local(args: &LogsArgs, log: Log) -> anyhow::Result<()> {
 async fn events(args: &LogsArgs, registry: &RegistryClient) -> anyhow::Result<()> {
     let node = Some(&args.node).filter(|name| name.as_str() != "registry");
     let status = registry.status().await?;
-    let known = status.decisions.first().map_or(0, |newest| newest.id);
+    let known = status
+        .recent_decisions
+        .first()
+        .map_or(0, |newest| newest.id);
     let mut stream = EventStream {
         response: registry.get("/events").await?,
         buffer: VecDeque::new(),

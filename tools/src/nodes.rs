@@ -177,7 +177,7 @@ fn seen_by(
     let state = |key: &PublicKey| {
         if *key == own.public_key {
             "itself"
-        } else if own.reachable.contains(key) {
+        } else if own.reachable_peers.contains(key) {
             "reachable"
         } else {
             "unreachable"
@@ -187,7 +187,7 @@ fn seen_by(
         let label = Some(member.node_id.to_string());
         (label, member.public_key, state(&member.public_key))
     });
-    let others = own.reachable.iter().chain([&own.public_key]);
+    let others = own.reachable_peers.iter().chain([&own.public_key]);
     let others = others.filter(|key| !is_member(membership, key)).map(|key| {
         let label = own.node_id.as_ref().filter(|_| *key == own.public_key);
         (label.map(ToString::to_string), *key, state(key))

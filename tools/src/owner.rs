@@ -12,7 +12,7 @@ use axolotl_client::{
 };
 use axolotl_common::{
     Hash, Member, PublicKey,
-    owners::{Endorsement, Revocation, Share},
+    owners::{Endorsement, OwnerSeatShare, Revocation},
     registry_api::{EndorsementRequest, Notice},
 };
 use axolotl_genesis::{read_node_key, read_validator};
@@ -271,7 +271,7 @@ pub async fn run(args: OwnerArgs, sources: &Sources) -> anyhow::Result<ExitCode>
         OwnerCommand::Changes(args) => {
             args.show(
                 sources,
-                |change| !change.deciders.is_empty(),
+                |change| !change.approving_owners.is_empty(),
                 "No change is waiting for the owners.\n",
             )
             .await?;
@@ -358,14 +358,17 @@ async fn submit_approvals(args: SubmitArgs, sources: &Sources) -> anyhow::Result
 async fn approve(args: &ApproveArgs, sources: &Sources) -> anyhow::Result<()> {
     let (key, pending, record) = (args.key.open()?, args.pending.open(sources)?, args.record);
     let changes = pending.changes().await?;
-    let Some(change) = changes.iter().find(|change| change.report.record == record) else {
+    let Some(change) = changes
+        .iter()
+        .find(|change| change.report.record_hash == record)
+    else {
         bail!(
             "record {record} is not pending here; `axolotl owner changes` lists those that are, and `axolotl status` shows what became of it"
         );
     };
     let Some(owner) = change
         .report
-        .deciders
+        .approving_owners
         .iter()
         .find(|owner| owner.key == key.public())
     else {
@@ -429,7 +432,12 @@ async fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
     output::note(&format!(
         "every block above {base} is given up, and the seats are these:"
     ));
-    for Share { name, key, seats } in ownership.shares() {
+    for OwnerSeatShare {
+        name,
+        key,
+        seat_count: seats,
+    } in ownership.shares()
+    {
         output::note(&format!("  {name} {key}: {seats}"));
     }
     for (member, seat) in signed.record.members.iter().zip(&ownership.seats) {
@@ -443,11 +451,11 @@ async fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
         output::note(&format!(
             "  fault model {}; barred node keys: {}",
             charter.fault_model,
-            charter.barred.len()
+            charter.barred_node_keys.len()
         ));
     }
     // A restart may change the shares, and those of the snapshot count: `snapshot restart apply` decides.
-    let approves = |share: &Share| {
+    let approves = |share: &OwnerSeatShare| {
         signed
             .approvals
             .iter()

@@ -37,8 +37,8 @@ use axolotl_settings::value;
 use clap::{Args, value_parser};
 
 use self::{
-    claims::MountedClaims, history::HistoryDelivery, pipeline::PreparedRestore,
-    revive::RecoveryDecision, target::RestoreTarget, timeline::TimelineName,
+    claims::MountedVolumeClaims, history::DeferredHistoryDelivery, pipeline::PreparedRestore,
+    revive::RecoveryDecision, target::RestoreTarget, timeline::TimelineSelector,
 };
 use crate::{
     backup::stored::AccessArgs,
@@ -76,7 +76,7 @@ pub struct RestoreArgs {
     height: Option<u64>,
     /// Restart from this timeline of `axolotl backup list` [default: the latest].
     #[arg(long, value_name = "N")]
-    timeline: Option<TimelineName>,
+    timeline: Option<TimelineSelector>,
     /// The new epoch, which only `up --from-snapshot` lets the operator choose.
     #[arg(skip)]
     epoch: Option<u64>,
@@ -159,7 +159,7 @@ pub async fn run(
     mut settings: Settings,
     environment: Environment,
 ) -> anyhow::Result<ExitCode> {
-    let target = if let Some(claims) = args.claims.as_deref().map(MountedClaims::under) {
+    let target = if let Some(claims) = args.claims.as_deref().map(MountedVolumeClaims::under) {
         claims.adjust_arguments(&mut args, &mut settings.sources);
         RestoreTarget::Claims(claims)
     } else if let Some(directory) = &args.unpack {
@@ -215,7 +215,7 @@ async fn start(
     mut settings: Settings,
     environment: Environment,
     decision: Option<RecoveryDecision>,
-    history: Option<HistoryDelivery>,
+    history: Option<DeferredHistoryDelivery>,
 ) -> anyhow::Result<ExitCode> {
     let startup = args.startup(&mut settings, environment)?;
 

@@ -475,15 +475,15 @@ fn print(
             "state_root": contents.state_root,
             "accounts": contents.accounts,
             "slots": contents.slots,
-            "epochs": contents.epochs,
-            "older_blocks": contents.older_blocks,
+            "epochs": contents.epoch_block_count,
+            "older_blocks": contents.older_block_count,
         });
         for (name, value) in more {
             document[*name] = Value::String(value.clone());
         }
         return output::print_json(&document);
     }
-    let blocks = match contents.older_blocks {
+    let blocks = match contents.older_block_count {
         0 => "none; a node fetches them from its peers".to_owned(),
         number => format!("{number}, with their receipts"),
     };

@@ -17,7 +17,7 @@ use axolotl_client::{
     table::{self, Cell, plain},
 };
 use axolotl_common::registry_api::{
-    CheckLevel, NodeState, NodeStatus, Notice, Resources, Role, SpareStatus, StatusResponse,
+    CheckLevel, NodeResourceUsage, NodeState, NodeStatus, Notice, Role, SpareStatus, StatusResponse,
 };
 use axolotl_registry_core::features::health::conditions::{self, ChainFault, QuorumMargin};
 use axolotl_settings::Sources;
@@ -146,7 +146,10 @@ fn note_supervisor(status: &mut serde_json::Value) -> anyhow::Result<()> {
 
 /// Returns how many spares are ready, if any are desired.
 pub(crate) fn spares_ready(status: &StatusResponse) -> Option<String> {
-    let SpareStatus { target, ready } = status.spares;
+    let SpareStatus {
+        desired_count: target,
+        ready_count: ready,
+    } = status.spares;
     (target > 0).then(|| format!("{ready} of {target} spares ready"))
 }
 
@@ -184,7 +187,7 @@ pub(crate) fn render(
             &Colour::Red.paint(&format!("No new blocks: {halt}"), colours),
         );
     }
-    match (&status.forming, status.chain_id) {
+    match (&status.genesis_waits_for, status.chain_id) {
         (Some(forming), _) => line(&mut text, &format!("The chain is forming: {forming}")),
         (None, Some(id)) => {
             let leader = status
@@ -227,7 +230,7 @@ pub(crate) fn render(
         line(&mut text, &Colour::Yellow.paint(&words, colours));
     }
     if let Some(spares) = spares_ready(status) {
-        let colour = match status.spares.ready < status.spares.target {
+        let colour = match status.spares.ready_count < status.spares.desired_count {
             true => Colour::Yellow,
             false => Colour::Plain,
         };
@@ -241,8 +244,8 @@ pub(crate) fn render(
         );
     }
     let observers = &status.observers;
-    if observers.healthy > 0 || observers.target > 0 {
-        let (healthy, target) = (observers.healthy, observers.target);
+    if observers.healthy_count > 0 || observers.desired_count > 0 {
+        let (healthy, target) = (observers.healthy_count, observers.desired_count);
         let reads = observers.reads_per_second;
         let words = format!("{healthy} of {target} observers run; {reads} reads/s in all");
         line(&mut text, &words);
@@ -275,7 +278,7 @@ pub(crate) fn render(
         let nodes = in_order(status).into_iter();
         let own = nodes.filter(|node| node.owner.as_ref() == Some(&owner.name));
         let labels: Vec<&str> = own.map(|node| node.id.as_str()).collect();
-        let (name, seats, spares) = (&owner.name, owner.seats, owner.spares);
+        let (name, seats, spares) = (&owner.name, owner.seat_count, owner.spare_count);
         let nodes = if labels.is_empty() {
             "none".to_owned()
         } else {
@@ -363,7 +366,7 @@ pub(crate) fn render(
             );
         }
     }
-    if let Some(next) = status.forks.and_then(|forks| forks.next) {
+    if let Some(next) = status.forks.and_then(|forks| forks.next_activation) {
         line(&mut text, &format!("Next fork: {next}"));
     }
     if let Some(params) = &status.params {
@@ -416,16 +419,16 @@ pub(crate) fn render(
             let words = format!("{}: {faults}", node.id);
             line(&mut text, &Colour::Yellow.paint(&words, colours));
         }
-        if let Some(detail) = &node.detail {
+        if let Some(detail) = &node.state_explanation {
             line(&mut text, &format!("{}: {detail}", node.id));
         }
     }
     for kept in &status.kept_data {
-        let held = kept.held_by.as_ref();
+        let held = kept.retention_reason.as_ref();
         let held = held.map(|why| format!("; {why}")).unwrap_or_default();
         let words = format!(
             "The data of {} is kept until {}{held}",
-            kept.node, kept.until
+            kept.node, kept.retained_until
         );
         line(&mut text, &words);
     }
@@ -451,7 +454,7 @@ fn disks(status: &StatusResponse) -> impl Iterator<Item = String> {
     let first =
         first.map(|(seconds, node)| format!("First disk full in {} ({node})", time_left(seconds)));
     let copies = nodes.iter().filter(|node| {
-        node.full_copy && !matches!(node.state, NodeState::Failed | NodeState::Stopped)
+        node.keeps_every_block && !matches!(node.state, NodeState::Failed | NodeState::Stopped)
     });
     let copies: Vec<&str> = copies.map(|node| node.id.as_str()).collect();
     let copies = (!copies.is_empty()).then(|| format!("Full copies: {}", copies.join(", ")));
@@ -492,11 +495,11 @@ fn resources(status: &StatusResponse, colours: bool) -> String {
     ];
     let row = |node: &&NodeStatus| {
         let found = node.resources;
-        let text = |show: fn(&Resources) -> String| {
+        let text = |show: fn(&NodeResourceUsage) -> String| {
             plain(found.as_ref().map_or_else(|| UNKNOWN.to_owned(), show))
         };
         let finality = found.and_then(|found| found.finality);
-        let reads = found.and_then(|found| found.reads);
+        let reads = found.and_then(|found| found.read_load);
         let time = |ms: Option<u32>| plain(ms.map_or(UNKNOWN.to_owned(), |ms| format!("{ms} ms")));
         [
             plain(node.id.to_string()),
@@ -551,12 +554,12 @@ fn row(node: &NodeStatus, now: SystemTime) -> [Cell; 9] {
         plain(node.id.to_string()),
         state_cell(node),
         plain(role.to_owned()),
-        plain(if node.height.0 == 0 && node.reason.is_some() {
+        plain(if node.height.0 == 0 && node.state_reason_code.is_some() {
             "-".to_owned()
         } else {
             node.height.to_string()
         }),
-        plain(node.peers.to_string()),
+        plain(node.peer_count.to_string()),
         plain(match node.tx_pool_queued {
             0 => node.tx_pool_size.to_string(),
             queued => format!(
@@ -626,7 +629,7 @@ mod tests {
     use super::*;
     use axolotl_common::{
         NodeId,
-        registry_api::{KeptDataStatus, RecoveryStatus},
+        registry_api::{RecoveryStatus, RemovedNodeDataStatus},
     };
     use serde_json::{Value, json};
 
@@ -701,7 +704,8 @@ node10  -      -       -          -      -        -             -       -       
         ] {
             let mut status = status();
             for (node, seconds) in status.nodes.values_mut().zip([seconds, 2 * seconds]) {
-                (node.disk_full_in_s, node.full_copy, node.approved) = (Some(seconds), true, true);
+                (node.disk_full_in_s, node.keeps_every_block, node.approved) =
+                    (Some(seconds), true, true);
             }
             let first = status.nodes.keys().next().unwrap();
             let text = render(&status, None, now(), false);
@@ -736,10 +740,10 @@ node10  -      -       -          -      -        -             -       -       
         let mut status = status();
         let held = Notice::new("open_recovery", "a lost quorum is being recovered");
         for (number, held_by) in [(3, None), (5, Some(held))] {
-            status.kept_data.push(KeptDataStatus {
+            status.kept_data.push(RemovedNodeDataStatus {
                 node: NodeId::numbered(number),
-                until: "2026-01-02T00:00:00Z".to_owned(),
-                held_by,
+                retained_until: "2026-01-02T00:00:00Z".to_owned(),
+                retention_reason: held_by,
             });
         }
         let text = render(&status, None, now(), false);
@@ -754,7 +758,7 @@ node10  -      -       -          -      -        -             -       -       
         status.target_nodes = 2;
         status.nodes.get_mut(&NodeId::numbered(10)).unwrap().role = Role::Standby;
         assert!(conditions::has_target_nodes(&status, |_| false));
-        (status.spares.ready, status.spares.target) = (1, 2);
+        (status.spares.ready_count, status.spares.desired_count) = (1, 2);
         assert!(!conditions::has_target_nodes(&status, |_| false));
         status.target_nodes = 1;
         assert!(conditions::has_target_nodes(&status, |_| false));
@@ -767,7 +771,7 @@ node10  -      -       -          -      -        -             -       -       
         let mut status = status();
         (
             status.target_nodes,
-            status.spares.target,
+            status.spares.desired_count,
             status.healthy_nodes,
         ) = (1, 1, 0);
         for node in status.nodes.values_mut() {
@@ -844,7 +848,7 @@ node10  -      -       -          -      -        -             -       -       
     #[test]
     fn a_forming_chain_says_who_is_awaited() {
         let mut status = status();
-        status.forming = Some(Notice::new("nodes_awaited", "waiting for 2 more nodes"));
+        status.genesis_waits_for = Some(Notice::new("nodes_awaited", "waiting for 2 more nodes"));
         let text = render(&status, None, now(), false);
         assert!(
             text.starts_with("The chain is forming: waiting for 2 more nodes\n"),

@@ -217,7 +217,7 @@ async fn a_genesis_made_here_is_one_that_a_node_reads() {
 
     home.write("genesis.json", &made.stdout);
     let checked = home.json("genesis check genesis.json").await;
-    assert_eq!(checked["genesis_hash"], spec.chain.genesis.to_string());
+    assert_eq!(checked["genesis_hash"], spec.chain.genesis_hash.to_string());
     let shown = home.json("genesis show genesis.json").await;
     assert_eq!(
         (&shown["quorum"], &shown["funded_accounts"]),
@@ -229,7 +229,10 @@ async fn a_genesis_made_here_is_one_that_a_node_reads() {
 
     let data = DataDir::open(&home.path("node")).unwrap();
     let raw = std::fs::read(home.path("genesis.json")).unwrap();
-    assert_eq!(data.set_genesis(&raw).unwrap().hash(), spec.chain.genesis);
+    assert_eq!(
+        data.set_genesis(&raw).unwrap().hash(),
+        spec.chain.genesis_hash
+    );
 }
 
 #[tokio::test]

@@ -137,7 +137,7 @@ impl Drop for Stranger {
 async fn reachable(node: &Node) -> anyhow::Result<Vec<PublicKey>> {
     let (code, body) = node.http("/status").await?;
     ensure!(code == 200, "{code}: {body}");
-    Ok(serde_json::from_str::<NodeSelfStatus>(&body)?.reachable)
+    Ok(serde_json::from_str::<NodeSelfStatus>(&body)?.reachable_peers)
 }
 
 /// The stand-in is asked where nodes are twice more: what it answered first has been dealt with.
@@ -201,7 +201,7 @@ async fn only_a_list_that_the_authority_signed_lets_a_stranger_in() -> anyhow::R
         ensure!(
             answers
                 .iter()
-                .any(|answer| answer.number == 10 && answer.refusal.is_none()),
+                .any(|answer| answer.directive_number == 10 && answer.refusal.is_none()),
             "{answers:?}"
         );
         Ok(())

@@ -54,7 +54,10 @@ async fn a_record_of_the_successor_ends_the_power_of_a_stolen_key() -> anyhow::R
     node.ready().await?;
     let answered = until("the successor to be answered", async || {
         let answers = registry.mind.lock().answers.clone();
-        let numbers: Vec<u64> = answers.iter().map(|answer| answer.number).collect();
+        let numbers: Vec<u64> = answers
+            .iter()
+            .map(|answer| answer.directive_number)
+            .collect();
         ensure!(numbers.contains(&2), "{answers:?}");
         Ok(numbers)
     })
@@ -132,7 +135,7 @@ async fn a_hostile_registry_holds_no_validator_and_proves_no_frontier() -> anyho
     };
     let proofs = FrontierProofs {
         certificates: vec![forged(0), forged(1)],
-        records: Vec::new(),
+        epoch_ending_records: Vec::new(),
     };
     let registry = Registry::start(
         0,

@@ -195,7 +195,7 @@ impl Solo {
         let record = EpochRecord {
             number: Epoch(head.validators.epoch().0 + 1),
             kind: RecordKind::Planned,
-            succeeds: head.validators.record_hash(),
+            predecessor_hash: head.validators.record_hash(),
             members: head.validators.members().to_vec(),
             base_height: head.height(),
             expiry_height: None,

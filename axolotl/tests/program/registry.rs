@@ -6,7 +6,7 @@ use std::fs;
 use anyhow::{Context, ensure};
 use axolotl_common::{
     KeyPair,
-    tokens::{TokenId, TokenKey},
+    tokens::{TokenDerivationKey, TokenId},
 };
 
 use crate::{
@@ -105,8 +105,9 @@ async fn clocks_an_hour_apart_are_reported_and_do_not_stop_a_chain() -> anyhow::
 async fn a_wrong_token_is_reported_and_may_be_put_right() -> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let token = home.path().join("join_token");
-    let [right, wrong] = [1, 2].map(|seed| TokenKey::derive(&KeyPair::from_seed(&[seed; 32])));
-    let line = |key: &TokenKey| key.token(TokenId::Issued([1; 8])).reveal();
+    let [right, wrong] =
+        [1, 2].map(|seed| TokenDerivationKey::derive(&KeyPair::from_seed(&[seed; 32])));
+    let line = |key: &TokenDerivationKey| key.token(TokenId::Issued([1; 8])).reveal();
     let mind = Mind {
         token: Some(right.clone()),
         ..Mind::default()

@@ -11,11 +11,11 @@ use axolotl_common::{
     genesis::{DEV_CHAIN_ID, dev_genesis},
     registry_api::{
         ControlAnswer, DiscoverResponse, DiscoveredNode, HealthResponse, Heartbeat, NodeState,
-        Problem, RefusalProof, RegisterRequest, RegisterResponse, Role, SignedDirective,
+        Problem, RegisterRequest, RegisterResponse, Role, SignedDirective, SignedStopOrHoldOrder,
         hold_sign_bytes, problem, refusal_sign_bytes,
     },
     signed_request::{RequestSignature, RequestSignatureError},
-    tokens::{HEADER_TOKEN, TokenKey, TokenProof},
+    tokens::{HEADER_TOKEN, TokenDerivationKey, TokenPossessionProof},
 };
 use axum::{
     Json, Router,
@@ -40,7 +40,7 @@ pub(crate) struct Mind {
     /// How far its clock is ahead.
     pub(crate) ahead_ms: i64,
     /// It asks for a token of this key.
-    pub(crate) token: Option<TokenKey>,
+    pub(crate) token: Option<TokenDerivationKey>,
     /// Refuses every node as one of another chain.
     pub(crate) other_chain: bool,
     /// Who signs that another process has the key of each node that comes.
@@ -166,8 +166,9 @@ async fn register(State(mind): Shared, uri: Uri, headers: HeaderMap, body: Bytes
         Err(refusal) => return *refusal,
     };
     let proof = headers.get(HEADER_TOKEN).and_then(|v| v.to_str().ok());
-    let proof: Option<TokenProof> = proof.and_then(|proof| proof.parse().ok());
-    let fits = |key: &TokenKey| proof.as_ref().is_some_and(|p| key.accepts(p, &signature));
+    let proof: Option<TokenPossessionProof> = proof.and_then(|proof| proof.parse().ok());
+    let fits =
+        |key: &TokenDerivationKey| proof.as_ref().is_some_and(|p| key.accepts(p, &signature));
     if mind.token.as_ref().is_some_and(|key| !fits(key)) {
         let detail = match proof {
             None => "this key is not known here and shows no join token",
@@ -185,7 +186,7 @@ async fn register(State(mind): Shared, uri: Uri, headers: HeaderMap, body: Bytes
     };
     if let Some(authority) = &mind.other_process {
         let key = &signature.key;
-        let proof = RefusalProof {
+        let proof = SignedStopOrHoldOrder {
             signature: authority.sign(&refusal_sign_bytes(DEV_CHAIN_ID, key, &request.process)),
             appointment: None,
         };
@@ -221,8 +222,8 @@ async fn register(State(mind): Shared, uri: Uri, headers: HeaderMap, body: Bytes
     };
     Json(RegisterResponse {
         proofs: mind.proofs.clone(),
-        hold: mind.holder.as_ref().map(|holder| {
-            Box::new(RefusalProof {
+        order_not_to_vote: mind.holder.as_ref().map(|holder| {
+            Box::new(SignedStopOrHoldOrder {
                 signature: holder.sign(&hold_sign_bytes(
                     DEV_CHAIN_ID,
                     &signature.key,
@@ -232,12 +233,12 @@ async fn register(State(mind): Shared, uri: Uri, headers: HeaderMap, body: Bytes
             })
         }),
         certificate: None,
-        reads_archive: false,
+        is_registry_reading_archive: false,
         node_id,
         role: request.role,
         genesis: Some(genesis),
         genesis_hash: None,
-        waiting_for: 0,
+        registrations_missing: 0,
         message: "welcome".to_owned(),
         authority_key: KeyPair::from_seed(&[9; 32]).public(),
         heartbeat_interval_ms: 100,

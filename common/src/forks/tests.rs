@@ -55,7 +55,7 @@ fn a_scheduled_fork_applies_from_its_height_unless_it_is_cancelled() {
 fn redundant_conflicting_or_late_fork_changes_are_refused() {
     let scheduled = ForkSchedule {
         in_force: Fork::PRAGUE,
-        next: Some(ForkActivation {
+        next_activation: Some(ForkActivation {
             fork: Fork::OSAKA,
             height: Height(20),
         }),
@@ -81,7 +81,7 @@ fn redundant_conflicting_or_late_fork_changes_are_refused() {
             activate(AMSTERDAM, 50),
             19,
             Fork::PRAGUE,
-            ForkChangeFault::Scheduled(scheduled.next.unwrap()),
+            ForkChangeFault::Scheduled(scheduled.next_activation.unwrap()),
         ),
         (
             scheduled,
@@ -90,7 +90,7 @@ fn redundant_conflicting_or_late_fork_changes_are_refused() {
             Fork::PRAGUE,
             ForkChangeFault::InForce {
                 fork: Fork::OSAKA,
-                in_force: Fork::OSAKA,
+                newest_fork: Fork::OSAKA,
             },
         ),
         (
@@ -100,7 +100,7 @@ fn redundant_conflicting_or_late_fork_changes_are_refused() {
             Fork::OSAKA,
             ForkChangeFault::InForce {
                 fork: Fork::OSAKA,
-                in_force: Fork::OSAKA,
+                newest_fork: Fork::OSAKA,
             },
         ),
         (

@@ -21,7 +21,8 @@ pub struct GenesisExcerpt {
     prefix: HashedPrefix,
     /// The rest of the document. It starts with the comma before a field, or with the opening brace
     /// if no field precedes it.
-    text: String,
+    #[serde(rename = "text")]
+    text_after_alloc: String,
 }
 
 impl GenesisExcerpt {
@@ -42,7 +43,7 @@ impl GenesisExcerpt {
         let excerpt = match accounts {
             Some(accounts) if accounts.length() > 0 => Self {
                 prefix: accounts.clone(),
-                text,
+                text_after_alloc: text,
             },
             _ => Self::from_last_bytes(document, text.len())?,
         };
@@ -59,19 +60,19 @@ impl GenesisExcerpt {
         hasher.update(prefix.as_bytes());
         Some(Self {
             prefix: hasher.hashed_prefix(),
-            text: text.to_owned(),
+            text_after_alloc: text.to_owned(),
         })
     }
 
     /// Computes the hash of the whole document; `None` if the prefix is malformed.
     pub fn hash(&self) -> Option<Hash> {
-        self.prefix.hash_with(self.text.as_bytes())
+        self.prefix.hash_with(self.text_after_alloc.as_bytes())
     }
 
     /// Returns the document without its accounts; `None` if the text is not the end of a genesis.
     pub fn document(&self) -> Option<GenesisDocument> {
         let fields = self
-            .text
+            .text_after_alloc
             .strip_prefix([',', '{'])
             .filter(|fields| fields.len() < MAX_TEXT_BYTES)?;
         let value = dense_value(["{", fields].concat().as_bytes()).ok()?;

@@ -11,16 +11,16 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::{
-    AxolotlGenesis, DEFAULT_EXIT_VETO_MS, DEFAULT_MIN_TERM_BLOCKS, DEV_CHAIN_ID, FieldFault,
-    GenesisDocument, GenesisError, Timing, chain_config, check_numbers, dev_alloc, field_error,
-    text_after_accounts,
+    AxolotlGenesis, ConsensusTiming, DEFAULT_EXIT_VETO_MS, DEFAULT_MIN_TERM_BLOCKS, DEV_CHAIN_ID,
+    GenesisDocument, GenesisError, GenesisFieldFault, chain_config, check_numbers, dev_alloc,
+    field_error, text_after_accounts,
 };
 use crate::{
     crypto::PublicKey,
     ids::Hash,
     limits::{DEFAULT_MAX_LOG_BYTES, default_gas_limit},
     membership::Member,
-    owners::Founder,
+    owners::FoundingOwner,
     params::{AccountAddress, Wei},
     text_hash::HashedPrefix,
 };
@@ -48,8 +48,8 @@ const MAX_DISPLAYED_CHARS: usize = 48;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GenesisTemplate {
     /// All top-level fields except `axolotl`.
-    document: Map<String, Value>,
-    axolotl: Map<String, Value>,
+    ethereum_fields: Map<String, Value>,
+    axolotl_fields: Map<String, Value>,
     /// If the accounts are in a file and not in `document`: the state of SHA-256 after the
     /// canonical text up to their end.
     accounts_hash_state: Option<HashedPrefix>,
@@ -59,7 +59,7 @@ pub struct GenesisTemplate {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GenesisDifference {
     /// Path of the field.
-    pub field: String,
+    pub field_path: String,
     /// Value in the template, if there is one.
     pub template_value: Option<Value>,
     /// Value in the genesis of the chain, if there is one.
@@ -86,7 +86,7 @@ impl fmt::Display for GenesisDifference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let template = abbreviate(self.template_value.as_ref());
         let chain = abbreviate(self.chain_value.as_ref());
-        write!(f, "{}: {template}, the chain has {chain}", self.field)
+        write!(f, "{}: {template}, the chain has {chain}", self.field_path)
     }
 }
 
@@ -117,19 +117,22 @@ impl GenesisTemplate {
             Some(Value::Object(axolotl)) => axolotl,
             Some(_) => {
                 let detail = "expected an object".to_owned();
-                return Err(field_error("axolotl", FieldFault::Unreadable { detail }));
+                return Err(field_error(
+                    "axolotl",
+                    GenesisFieldFault::Unreadable { detail },
+                ));
             }
         };
 
         for (name, path) in FIELDS_ADDED_BY_REGISTRY {
             if axolotl.contains_key(name) {
-                return Err(field_error(path, FieldFault::AddedByRegistry));
+                return Err(field_error(path, GenesisFieldFault::AddedByRegistry));
             }
         }
 
         Ok(Self {
-            document,
-            axolotl,
+            ethereum_fields: document,
+            axolotl_fields: axolotl,
             accounts_hash_state: None,
         })
     }
@@ -138,20 +141,20 @@ impl GenesisTemplate {
     /// SHA-256 after the canonical text up to their end.
     #[must_use]
     pub fn with_accounts_in_file(mut self, accounts: HashedPrefix) -> Self {
-        self.document.remove("alloc");
+        self.ethereum_fields.remove("alloc");
         self.accounts_hash_state = Some(accounts);
         self
     }
 
     /// Returns whether the template asks for short signatures; `None` if it leaves that open.
     pub fn short_signatures(&self) -> Option<bool> {
-        self.axolotl.get(SHORT_SIGNATURES_FIELD)?.as_bool()
+        self.axolotl_fields.get(SHORT_SIGNATURES_FIELD)?.as_bool()
     }
 
     /// Switches short signatures on, unless the template sets that field itself.
     #[must_use]
     pub fn preferring_short_signatures(mut self) -> Self {
-        self.axolotl
+        self.axolotl_fields
             .entry(SHORT_SIGNATURES_FIELD)
             .or_insert(true.into());
         self
@@ -160,18 +163,20 @@ impl GenesisTemplate {
     /// Switches compact storage on, unless the template sets that field itself.
     #[must_use]
     pub fn preferring_compact_storage(mut self) -> Self {
-        self.axolotl.entry("compactStorage").or_insert(true.into());
+        self.axolotl_fields
+            .entry("compactStorage")
+            .or_insert(true.into());
         self
     }
 
     /// Returns the `alloc` object, unless the accounts are in a file.
     pub fn alloc_mut(&mut self) -> Option<&mut Map<String, Value>> {
-        self.document.get_mut("alloc")?.as_object_mut()
+        self.ethereum_fields.get_mut("alloc")?.as_object_mut()
     }
 
     /// Returns the template of a development chain: chain id 7777, and ten funded accounts whose
     /// private keys are publicly known.
-    pub fn development(timing: &Timing) -> Self {
+    pub fn development(timing: &ConsensusTiming) -> Self {
         let mut document = Map::new();
         document.insert("config".to_owned(), chain_config(DEV_CHAIN_ID));
         document.insert("alloc".to_owned(), dev_alloc().into());
@@ -183,8 +188,8 @@ impl GenesisTemplate {
         axolotl.insert("development".to_owned(), true.into());
 
         Self {
-            document,
-            axolotl,
+            ethereum_fields: document,
+            axolotl_fields: axolotl,
             accounts_hash_state: None,
         }
     }
@@ -192,10 +197,10 @@ impl GenesisTemplate {
     /// Returns the keys that the template's owners list as the first validators. The list is empty
     /// if there are no owners, or if they are malformed, which [`Self::build_genesis`] reports.
     pub fn validator_keys(&self) -> Vec<PublicKey> {
-        let Some(owners) = self.axolotl.get("owners") else {
+        let Some(owners) = self.axolotl_fields.get("owners") else {
             return Vec::new();
         };
-        Vec::<Founder>::deserialize(owners)
+        Vec::<FoundingOwner>::deserialize(owners)
             .unwrap_or_default()
             .into_iter()
             .flat_map(|owner| owner.validators)
@@ -220,10 +225,10 @@ impl GenesisTemplate {
         // Parsing the object and serializing it again spells out the remaining defaults.
         let axolotl = AxolotlGenesis::deserialize(Value::Object(fields)).map_err(|error| {
             let detail = error.to_string();
-            field_error("axolotl", FieldFault::Unreadable { detail })
+            field_error("axolotl", GenesisFieldFault::Unreadable { detail })
         })?;
 
-        let mut document = self.document.clone();
+        let mut document = self.ethereum_fields.clone();
         let gas_limit = default_gas_limit(&axolotl.timing);
         for (field, value) in [("timestamp", timestamp), ("gasLimit", gas_limit)] {
             document
@@ -240,14 +245,14 @@ impl GenesisTemplate {
         // The accounts are in a file, so the hash resumes from the state of SHA-256 after them.
         check_numbers(&document)?;
         let hash = genesis_hash(accounts, &document)
-            .ok_or(field_error("alloc", FieldFault::AllocNotFirst))?;
+            .ok_or(field_error("alloc", GenesisFieldFault::AllocNotFirst))?;
         GenesisDocument::without_alloc(document, hash)
     }
 
     /// Returns the `axolotl` object with the defaults that apply only to new chains. They cannot be
     /// defaults of the parser, which would change the rules of existing chains that lack the field.
     fn axolotl_with_new_chain_defaults(&self) -> Map<String, Value> {
-        let mut axolotl = self.axolotl.clone();
+        let mut axolotl = self.axolotl_fields.clone();
 
         let timing = axolotl.entry("timing").or_insert_with(|| json!({}));
         if let Value::Object(timing) = timing {
@@ -277,7 +282,7 @@ impl GenesisTemplate {
     /// must still match the chain that it created with a release that had no such bound.
     pub fn has_fixed_fee_that_chain_lacks(&self, chain: &GenesisDocument) -> bool {
         let has_fixed_fee = self
-            .axolotl
+            .axolotl_fields
             .get(super::FEE_MULTIPLE_FIELD)
             .is_some_and(|multiple| multiple == 1);
         has_fixed_fee && chain.axolotl().max_base_fee_multiple.is_none()
@@ -286,14 +291,14 @@ impl GenesisTemplate {
     /// Returns the fields in which a chain's genesis contradicts this template, in field order.
     /// Defaults that were filled in when the genesis was built do not count.
     pub fn differences(&self, chain: &GenesisDocument) -> Vec<GenesisDifference> {
-        let mut axolotl = self.axolotl.clone();
+        let mut axolotl = self.axolotl_fields.clone();
         if self.has_fixed_fee_that_chain_lacks(chain) {
             axolotl.remove(super::FEE_MULTIPLE_FIELD);
         }
         normalise::<AccountAddress>(axolotl.get_mut("feeRecipient"));
         normalise::<Wei>(axolotl.get_mut("blockReward"));
 
-        let mut template = self.document.clone();
+        let mut template = self.ethereum_fields.clone();
         template.insert("axolotl".to_owned(), axolotl.into());
 
         let mut differences = Vec::new();
@@ -314,7 +319,7 @@ impl GenesisTemplate {
             && genesis_hash(accounts, chain.value()) != Some(chain.hash())
         {
             differences.push(GenesisDifference {
-                field: "alloc".to_owned(),
+                field_path: "alloc".to_owned(),
                 template_value: Some(format!("{} bytes of accounts", accounts.length()).into()),
                 chain_value: Some("other accounts".into()),
             });
@@ -357,7 +362,7 @@ fn collect_differences(
     let (Value::Object(template_fields), Some(Value::Object(chain_fields))) = (template, chain)
     else {
         differences.push(GenesisDifference {
-            field: path.to_owned(),
+            field_path: path.to_owned(),
             template_value: Some(template.clone()),
             chain_value: chain.cloned(),
         });
@@ -380,7 +385,7 @@ fn collect_differences(
             .filter(|(name, _)| !template_fields.contains_key(*name));
         for (name, value) in extra_fields {
             differences.push(GenesisDifference {
-                field: format!("{path}.{name}"),
+                field_path: format!("{path}.{name}"),
                 template_value: None,
                 chain_value: Some(value.clone()),
             });
@@ -505,12 +510,12 @@ mod tests {
 
     #[test]
     fn the_development_template_prefunds_the_ten_well_known_accounts() {
-        let formed = form(&GenesisTemplate::development(&Timing::default())).unwrap();
+        let formed = form(&GenesisTemplate::development(&ConsensusTiming::default())).unwrap();
         assert_eq!(formed.chain().id.0, DEV_CHAIN_ID);
-        assert!(formed.axolotl().development);
-        let timing = Timing {
+        assert!(formed.axolotl().has_development_defaults);
+        let timing = ConsensusTiming {
             exit_veto_ms: Some(DEFAULT_EXIT_VETO_MS),
-            ..Timing::default()
+            ..ConsensusTiming::default()
         };
         assert_eq!(formed.axolotl().timing, timing);
         let alloc = formed.value()["alloc"].as_object().unwrap();
@@ -583,7 +588,7 @@ mod tests {
             differences(&|value| value["axolotl"] = defaults.clone()),
             [""; 0]
         );
-        let development = GenesisTemplate::development(&Timing::default());
+        let development = GenesisTemplate::development(&ConsensusTiming::default());
         assert!(!development.differences(&chain).is_empty());
     }
 }

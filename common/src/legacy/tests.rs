@@ -9,7 +9,7 @@ fn signed() -> SignedRecord {
     let record = EpochRecord {
         number: Epoch(3),
         kind: RecordKind::Recovery,
-        succeeds: Hash([1; 32]),
+        predecessor_hash: Hash([1; 32]),
         members: Vec::new(),
         base_height: Height(9),
         expiry_height: None,
@@ -45,14 +45,14 @@ fn legacy_padding_does_not_make_a_truncated_approval_decode() {
 #[test]
 fn recovery_promises_decode_from_the_legacy_and_the_current_encoding() {
     let start = RegistryStart {
-        counter: 1,
+        start_number: 1,
         id: StartId([0; 16]),
     };
-    let met = Promises::default()
+    let met = RegistryPromises::default()
         .accept_registry(&[start], false)
         .unwrap();
     let promised = met.promise(&Ballot { start, attempt: 4 }).unwrap();
-    for promises in [Promises::default(), met, promised] {
+    for promises in [RegistryPromises::default(), met, promised] {
         let legacy = borsh::to_vec(&(promises.accepted_start, promises.promised_ballot));
         for bytes in [legacy.unwrap(), borsh::to_vec(&promises).unwrap()] {
             assert_eq!(decode_promises(&bytes).unwrap(), promises);

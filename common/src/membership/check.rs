@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{EpochRecord, MAX_MEMBERS, RecordKind, SignedRecord, ValidatorSet};
 use crate::{
-    authority::Authorities,
+    authority::GenesisAuthorities,
     forks::ForkChangeFault,
     ids::{ChainRef, Epoch, Hash, Height, NodeId},
     mutant,
@@ -27,7 +27,7 @@ pub fn leaves_room_for_recovery(epoch: Epoch, in_force: Epoch) -> bool {
 
 /// Why the members of a record do not form a validator set.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum MembersFault {
+pub enum ValidatorListFault {
     /// The record has no members, or too many.
     #[error("{0} members, 1 to {MAX_MEMBERS} allowed")]
     Count(usize),
@@ -38,42 +38,44 @@ pub enum MembersFault {
 
 /// Why the next block of a chain may not carry a record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PlannedFault {
+pub enum PlannedRecordFault {
     /// The record is not a planned one.
     #[error("a {0:?} record; only planned records may be included in a block")]
     Kind(RecordKind),
     /// The record does not succeed the epoch in force.
-    #[error("the record succeeds epoch {succeeds}, but the current epoch is {in_force}")]
+    #[error(
+        "the record succeeds epoch {named_predecessor_hash}, but the current epoch is {current_record_hash}"
+    )]
     WrongPredecessor {
         /// Hash of the preceding record that the record names.
-        succeeds: Hash,
+        named_predecessor_hash: Hash,
         /// Hash of the record in force.
-        in_force: Hash,
+        current_record_hash: Hash,
     },
     /// The number of the record is not above that of the epoch in force.
-    #[error("epoch {number} does not come after epoch {in_force}")]
+    #[error("epoch {record_epoch} does not come after epoch {current_epoch}")]
     NumberTooLow {
         /// Number of the record.
-        number: Epoch,
+        record_epoch: Epoch,
         /// The epoch in force.
-        in_force: Epoch,
+        current_epoch: Epoch,
     },
     /// The number is further above the epoch in force than an honest registry ever goes.
     #[error(
-        "epoch {number} is more than {MAX_EPOCH_STEP} above epoch {in_force}, which is in force"
+        "epoch {record_epoch} is more than {MAX_EPOCH_STEP} above epoch {current_epoch}, which is in force"
     )]
     NumberTooHigh {
         /// Number of the record.
-        number: Epoch,
+        record_epoch: Epoch,
         /// The epoch in force.
-        in_force: Epoch,
+        current_epoch: Epoch,
     },
     /// The record has expired.
     #[error("the record expired at height {0}")]
     Expired(Height),
     /// The members do not form a validator set.
     #[error(transparent)]
-    Members(#[from] MembersFault),
+    Members(#[from] ValidatorListFault),
     /// The record is about a fork or parameters, and would change the validators as well.
     #[error("a fork or parameter record must not change the validator set")]
     MovesSeats,
@@ -94,7 +96,7 @@ pub enum PlannedFault {
     Signature,
 }
 
-impl PlannedFault {
+impl PlannedRecordFault {
     /// Returns a stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {
@@ -118,9 +120,9 @@ impl PlannedFault {
 ///
 /// # Errors
 /// When there are no members or too many, or two of them share a label, a key or a volume.
-pub fn check_members(record: &EpochRecord) -> Result<(), MembersFault> {
+pub fn check_members(record: &EpochRecord) -> Result<(), ValidatorListFault> {
     if record.members.is_empty() || record.members.len() > MAX_MEMBERS {
-        return Err(MembersFault::Count(record.members.len()));
+        return Err(ValidatorListFault::Count(record.members.len()));
     }
 
     let mut node_ids = BTreeSet::new();
@@ -131,7 +133,7 @@ pub fn check_members(record: &EpochRecord) -> Result<(), MembersFault> {
             && keys.insert(member.public_key)
             && volumes.insert(member.volume_id);
         if !is_unique {
-            return Err(MembersFault::Shared(member.node_id.clone()));
+            return Err(ValidatorListFault::Shared(member.node_id.clone()));
         }
     }
     Ok(())
@@ -151,11 +153,11 @@ pub fn check_members(record: &EpochRecord) -> Result<(), MembersFault> {
 /// The first fault found.
 pub fn check_planned(
     chain: &ChainRef,
-    authorities: &Authorities,
+    authorities: &GenesisAuthorities,
     validators: &ValidatorSet,
     height: Height,
     signed: &SignedRecord,
-) -> Result<(), PlannedFault> {
+) -> Result<(), PlannedRecordFault> {
     check_pending_record(chain, authorities, validators, height, signed)?;
     check_succession(chain, validators, &signed.record)?;
     Ok(check_consent(chain, validators, signed)?)
@@ -169,48 +171,54 @@ pub fn check_planned(
 /// The first fault found.
 pub fn check_pending_record(
     chain: &ChainRef,
-    authorities: &Authorities,
+    authorities: &GenesisAuthorities,
     validators: &ValidatorSet,
     height: Height,
     signed: &SignedRecord,
-) -> Result<(), PlannedFault> {
+) -> Result<(), PlannedRecordFault> {
     let record = &signed.record;
     if !record.kind.is_planned() || record.handover.is_some() {
-        return Err(PlannedFault::Kind(record.kind.clone()));
+        return Err(PlannedRecordFault::Kind(record.kind.clone()));
     }
 
-    if record.succeeds != validators.record_hash() {
-        return Err(PlannedFault::WrongPredecessor {
-            succeeds: record.succeeds,
-            in_force: validators.record_hash(),
+    if record.predecessor_hash != validators.record_hash() {
+        return Err(PlannedRecordFault::WrongPredecessor {
+            named_predecessor_hash: record.predecessor_hash,
+            current_record_hash: validators.record_hash(),
         });
     }
 
     let number = record.number;
     let in_force = validators.epoch();
     if number <= in_force {
-        return Err(PlannedFault::NumberTooLow { number, in_force });
+        return Err(PlannedRecordFault::NumberTooLow {
+            record_epoch: number,
+            current_epoch: in_force,
+        });
     }
     if number.0 - in_force.0 > MAX_EPOCH_STEP && !mutant!(NumbersJump) {
-        return Err(PlannedFault::NumberTooHigh { number, in_force });
+        return Err(PlannedRecordFault::NumberTooHigh {
+            record_epoch: number,
+            current_epoch: in_force,
+        });
     }
 
     if let Some(expiry_height) = record.expiry_height
         && height >= expiry_height
     {
-        return Err(PlannedFault::Expired(expiry_height));
+        return Err(PlannedRecordFault::Expired(expiry_height));
     }
 
     check_members(record)?;
     if record.kind.changes_rules() && record.members != validators.members() {
-        return Err(PlannedFault::MovesSeats);
+        return Err(PlannedRecordFault::MovesSeats);
     }
 
-    if authorities.genesis_key.is_none() {
-        return Err(PlannedFault::FixedMembership);
+    if authorities.first_authority_key.is_none() {
+        return Err(PlannedRecordFault::FixedMembership);
     }
     match authorities.signer(chain, validators.ownership(), signed) {
         Some(_) => Ok(()),
-        None => Err(PlannedFault::Signature),
+        None => Err(PlannedRecordFault::Signature),
     }
 }

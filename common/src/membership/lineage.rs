@@ -3,7 +3,7 @@
 
 use super::{EpochRecord, SignedRecord, ValidatorSet, check_members};
 use crate::{
-    authority::{Authorities, Decision},
+    authority::{ApprovableDecision, GenesisAuthorities},
     genesis::GenesisDocument,
     ids::{ChainRef, Epoch},
     owners::{Ownership, check_consent, check_succession},
@@ -13,7 +13,7 @@ use crate::{
 /// A record in a list does not follow from those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the record of epoch {0} is not the next one of this chain")]
-pub struct BrokenLineage(pub Epoch);
+pub struct BrokenRecordChain(pub Epoch);
 
 /// Verifies `records`, which must be all records since the genesis in order, and returns the
 /// validator set of the last one.
@@ -24,7 +24,7 @@ pub struct BrokenLineage(pub Epoch);
 pub fn follow_records(
     genesis: &GenesisDocument,
     records: &[SignedRecord],
-) -> Result<ValidatorSet, BrokenLineage> {
+) -> Result<ValidatorSet, BrokenRecordChain> {
     let chain = genesis.chain();
     let authorities = genesis.axolotl().authorities();
     let mut current_set = ValidatorSet::new(
@@ -38,13 +38,13 @@ pub fn follow_records(
         let record = &signed.record;
         sets = with_set_added(&sets, current_set.clone());
 
-        let is_valid_successor = record.succeeds == current_set.record_hash()
+        let is_valid_successor = record.predecessor_hash == current_set.record_hash()
             && authorities.signer_among(&chain, &sets, signed).is_some()
             && check_members(record).is_ok()
             && check_succession(&chain, &current_set, record).is_ok()
             && check_consent(&chain, &current_set, signed).is_ok();
         if !is_valid_successor {
-            return Err(BrokenLineage(record.number));
+            return Err(BrokenRecordChain(record.number));
         }
 
         current_set = ValidatorSet::new(&chain, record, current_set.rule());
@@ -65,7 +65,7 @@ pub fn changes_owners(old: &ValidatorSet, record: &EpochRecord) -> bool {
 /// result. `changes` may omit records that do not [change the owners](changes_owners).
 pub fn follow_owners<'a>(
     chain: &ChainRef,
-    authorities: &Authorities,
+    authorities: &GenesisAuthorities,
     from: &'a ValidatorSet,
     changes: &'a [SignedRecord],
 ) -> Vec<&'a Ownership> {
@@ -78,7 +78,7 @@ pub fn follow_owners<'a>(
 
     for signed in later_changes {
         let record = &signed.record;
-        let decision = Decision::Record {
+        let decision = ApprovableDecision::Record {
             hash: record.hash(chain),
         };
         let is_approved = || match last_owners {

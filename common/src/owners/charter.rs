@@ -34,22 +34,24 @@ pub const MAX_BARRED: usize = 1_024;
     BorshDeserialize,
     ToSchema,
 )]
-pub struct Charter {
+#[schema(as = Charter)]
+pub struct OwnersCharter {
     /// The fault model that a recovery of this epoch must satisfy.
     pub fault_model: FaultModel,
     /// Node keys that may hold no seat, oldest first: those of former owners, and those that a
     /// former owner key revoked.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub barred: Vec<PublicKey>,
+    #[serde(rename = "barred", default, skip_serializing_if = "Vec::is_empty")]
+    pub barred_node_keys: Vec<PublicKey>,
     /// The epoch in which the shares last changed. Appointments identify the set of owners by it.
-    pub owners_since: Epoch,
+    #[serde(rename = "owners_since")]
+    pub owner_set_epoch: Epoch,
     /// The appointed authority that signed the last planned record or restart. It stays valid when
     /// the owners who appointed it change.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub anchored: Option<Authority>,
+    #[serde(rename = "anchored", default, skip_serializing_if = "Option::is_none")]
+    pub anchored_authority: Option<Authority>,
 }
 
-impl From<FaultModel> for Charter {
+impl From<FaultModel> for OwnersCharter {
     fn from(fault_model: FaultModel) -> Self {
         Self {
             fault_model,
@@ -58,10 +60,11 @@ impl From<FaultModel> for Charter {
     }
 }
 
-impl Charter {
+impl OwnersCharter {
     /// Returns the generation of the anchored authority; 0 for that of the genesis.
     pub fn generation(&self) -> u64 {
-        self.anchored.map_or(0, |authority| authority.generation)
+        self.anchored_authority
+            .map_or(0, |authority| authority.generation)
     }
 }
 
@@ -69,17 +72,17 @@ impl Charter {
 /// keys.
 pub(super) fn owner_controlled_terms(ownership: &Ownership) -> Option<(FaultModel, &[PublicKey])> {
     let charter = ownership.charter.as_ref()?;
-    Some((charter.fault_model, &charter.barred))
+    Some((charter.fault_model, &charter.barred_node_keys))
 }
 
-/// Returns what [`Charter::owners_since`] must be in the record of `epoch`: the previous value if
+/// Returns what [`OwnersCharter::owner_set_epoch`] must be in the record of `epoch`: the previous value if
 /// the shares are unchanged, and otherwise `epoch` itself.
 fn expected_owners_since(old: Option<&Ownership>, new: &Ownership, epoch: Epoch) -> Epoch {
     if let Some(old) = old
         && old.shares() == new.shares()
         && let Some(old_charter) = &old.charter
     {
-        old_charter.owners_since
+        old_charter.owner_set_epoch
     } else {
         epoch
     }
@@ -97,15 +100,15 @@ pub fn complete_charter(
     };
     let owners_since = expected_owners_since(old, new, record.number);
     if let Some(charter) = &mut new.charter {
-        charter.owners_since = owners_since;
-        charter.anchored = appointment.map(Appointment::authority);
+        charter.owner_set_epoch = owners_since;
+        charter.anchored_authority = appointment.map(Appointment::authority);
     }
 }
 
 /// Checks a record's charter against that of its predecessor.
 ///
 /// That the anchored authority is the record's signer is checked elsewhere, by
-/// [`Authorities::signer`](crate::Authorities::signer).
+/// [`GenesisAuthorities::signer`](crate::GenesisAuthorities::signer).
 pub(super) fn check_charter(
     old: Option<&Ownership>,
     new: &Ownership,
@@ -131,22 +134,22 @@ pub(super) fn check_charter(
         return Err(OwnerFault::Charter);
     }
 
-    if new_charter.owners_since != expected_owners_since(old, new, record.number) {
+    if new_charter.owner_set_epoch != expected_owners_since(old, new, record.number) {
         return Err(OwnerFault::Charter);
     }
 
     // The anchored generation never falls, or a replaced authority could regain control.
-    if new_charter.generation() < old_charter.map_or(0, Charter::generation) {
+    if new_charter.generation() < old_charter.map_or(0, OwnersCharter::generation) {
         return Err(OwnerFault::Charter);
     }
 
-    if new_charter.barred.len() > MAX_BARRED {
+    if new_charter.barred_node_keys.len() > MAX_BARRED {
         return Err(OwnerFault::Charter);
     }
     let has_barred_member = record
         .members
         .iter()
-        .any(|member| new_charter.barred.contains(&member.public_key));
+        .any(|member| new_charter.barred_node_keys.contains(&member.public_key));
     if has_barred_member {
         return Err(OwnerFault::Charter);
     }

@@ -5,13 +5,14 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{OwnedSeat, Owner, OwnerFault, OwnerName, OwnerNameError, Ownership, Tenure};
+use super::{OwnedSeat, Owner, OwnerFault, OwnerName, OwnerNameError, Ownership, SeatEntitlement};
 use crate::{crypto::PublicKey, ids::ParseIdError, membership::Member};
 
 /// One of the first owners of a chain, with the validators that initially hold its seats.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct Founder {
+#[schema(as = Founder)]
+pub struct FoundingOwner {
     /// Name of the owner.
     pub name: OwnerName,
     /// The owner's key.
@@ -20,7 +21,7 @@ pub struct Founder {
     pub validators: Vec<PublicKey>,
 }
 
-impl Founder {
+impl FoundingOwner {
     /// Returns the ownership that gives the seats of `members` to `founders`.
     ///
     /// # Errors
@@ -34,7 +35,7 @@ impl Founder {
                 .ok_or(OwnerFault::Unowned)?;
             seats.push(OwnedSeat {
                 owner: founder.name.clone(),
-                tenure: Tenure::Held,
+                tenure: SeatEntitlement::Held,
             });
         }
 
@@ -62,7 +63,7 @@ impl Founder {
     }
 }
 
-/// Why a text is not a valid [`Founder`].
+/// Why a text is not a valid [`FoundingOwner`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParseFounderError {
     /// The name, the owner's key or the validator keys are missing.
@@ -77,7 +78,7 @@ pub enum ParseFounderError {
 }
 
 /// Reads `NAME,OWNER_KEY,VALIDATOR_KEY...`.
-impl FromStr for Founder {
+impl FromStr for FoundingOwner {
     type Err = ParseFounderError;
 
     fn from_str(text: &str) -> Result<Self, ParseFounderError> {

@@ -6,7 +6,7 @@
 //! | planned, the first with owners | | of the new owners, besides the rules of a chain without owners |
 //! | fork, parameters | no | unless it only withdraws a proposal |
 //! | recovery | no | never |
-//! | forced | no | for the data loss ([`Authorities::has_data_loss_consent`](crate::Authorities::has_data_loss_consent)) |
+//! | forced | no | for the data loss ([`GenesisAuthorities::has_data_loss_consent`](crate::GenesisAuthorities::has_data_loss_consent)) |
 //! | restart | yes | always |
 //!
 //! In every kind of record, a node gains a seat only with the endorsement of the seat's owner, and
@@ -16,12 +16,12 @@ use serde::Serialize;
 
 use super::{
     Endorsement, MAX_OWNERS, MAX_REVOKED, OwnedSeat, Owner, OwnerName, Ownership, Revocation,
-    Tenure,
+    SeatEntitlement,
     charter::{check_charter, owner_controlled_terms},
     placeholder,
 };
 use crate::{
-    authority::Decision,
+    authority::ApprovableDecision,
     ids::{ChainRef, NodeId},
     membership::{EpochRecord, Member, RecordKind, SignedRecord, ValidatorSet},
     mutant,
@@ -71,10 +71,11 @@ pub enum OwnerFault {
         node: NodeId,
     },
     /// So many seats are vacant that the others could never finalise a block.
-    #[error("only {occupied} seats would be occupied, and the quorum is {quorum}")]
+    #[error("only {occupied_seats} seats would be occupied, and the quorum is {quorum}")]
     Vacancies {
         /// Seats that are not vacant.
-        occupied: usize,
+        #[serde(rename = "occupied")]
+        occupied_seats: usize,
         /// The quorum.
         quorum: usize,
     },
@@ -102,12 +103,16 @@ pub enum OwnerFault {
     )]
     MajorityQuorum,
     /// Too few owners approve.
-    #[error("the owners of {needed} seats must approve, and those of {have} have")]
+    #[error(
+        "the owners of {required_seats} seats must approve, and those of {approving_seats} have"
+    )]
     NotApproved {
         /// Seats whose owners approve.
-        have: usize,
+        #[serde(rename = "have")]
+        approving_seats: usize,
         /// Seats whose owners must approve.
-        needed: usize,
+        #[serde(rename = "needed")]
+        required_seats: usize,
     },
 }
 
@@ -159,9 +164,9 @@ fn check_seats(
         let node = member.node_id.clone();
 
         // A vacant seat needs no endorsement, so its member must have a key that nobody holds.
-        if seat.tenure == Tenure::Vacant {
-            let is_placeholder =
-                was_vacant(old, member, seat) || *member == placeholder(&record.succeeds, position);
+        if seat.tenure == SeatEntitlement::Vacant {
+            let is_placeholder = was_vacant(old, member, seat)
+                || *member == placeholder(&record.predecessor_hash, position);
             if !is_placeholder {
                 return Err(OwnerFault::Placeholder { node });
             }
@@ -177,7 +182,10 @@ fn check_seats(
 
     let quorum = old.rule().quorum(record.members.len());
     if occupied < quorum {
-        return Err(OwnerFault::Vacancies { occupied, quorum });
+        return Err(OwnerFault::Vacancies {
+            occupied_seats: occupied,
+            quorum,
+        });
     }
     Ok(())
 }
@@ -198,7 +206,7 @@ fn is_entitled(
     member: &Member,
     seat: &OwnedSeat,
 ) -> bool {
-    let Tenure::Endorsed(signature) = seat.tenure else {
+    let SeatEntitlement::Endorsed(signature) = seat.tenure else {
         return held_same_seat(old, member, seat);
     };
     let Some(owner) = new.owner(&seat.owner) else {
@@ -225,7 +233,9 @@ fn held_same_seat(old: &ValidatorSet, member: &Member, seat: &OwnedSeat) -> bool
     }
 
     match old.seat(&member.public_key) {
-        Some(old_seat) => old_seat.owner == seat.owner && old_seat.tenure != Tenure::Vacant,
+        Some(old_seat) => {
+            old_seat.owner == seat.owner && old_seat.tenure != SeatEntitlement::Vacant
+        }
         // The old epoch had no owners, so its members may be assigned to any of the first owners.
         None => true,
     }
@@ -253,27 +263,29 @@ fn has_valid_revocations(chain: &ChainRef, old_owner: Option<&Owner>, owner: &Ow
     // A new owner key has endorsed nothing, so it starts without revocations. Otherwise a record
     // with invented owners could make every validator verify thousands of signatures.
     let Some(old_owner) = old_owner else {
-        return owner.revoked.is_empty();
+        return owner.node_revocations.is_empty();
     };
 
-    let keeps_old_revocations =
-        owner.revoked.starts_with(&old_owner.revoked) || mutant!(RevocationDropped);
+    let keeps_old_revocations = owner
+        .node_revocations
+        .starts_with(&old_owner.node_revocations)
+        || mutant!(RevocationDropped);
     if !keeps_old_revocations {
         return false;
     }
 
     let is_valid_addition = |(index, added): (usize, &Revocation)| {
         // Duplicates are refused, or anybody could fill the list by replaying one revocation.
-        let is_duplicate = owner.revoked[..index]
+        let is_duplicate = owner.node_revocations[..index]
             .iter()
             .any(|earlier| earlier.node == added.node);
         added.owner == owner.key && !is_duplicate && added.verify(chain)
     };
     owner
-        .revoked
+        .node_revocations
         .iter()
         .enumerate()
-        .skip(old_owner.revoked.len())
+        .skip(old_owner.node_revocations.len())
         .all(is_valid_addition)
 }
 
@@ -291,7 +303,7 @@ pub fn deciding_owners<'a>(
     };
 
     let is_newly_vacant = |(member, seat): (&Member, &OwnedSeat)| {
-        seat.tenure == Tenure::Vacant && !was_vacant(old, member, seat)
+        seat.tenure == SeatEntitlement::Vacant && !was_vacant(old, member, seat)
     };
     let needs_approval = match record.kind {
         RecordKind::Recovery | RecordKind::Forced => false,
@@ -320,7 +332,11 @@ pub fn check_consent(
     match deciding_owners(old, &signed.record) {
         Some(owners) if !mutant!(OwnersNotAsked) => {
             let hash = signed.record.hash(chain);
-            owners.check_approvals(chain, &Decision::Record { hash }, &signed.approvals)
+            owners.check_approvals(
+                chain,
+                &ApprovableDecision::Record { hash },
+                &signed.approvals,
+            )
         }
         _ => Ok(()),
     }

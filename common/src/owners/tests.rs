@@ -2,18 +2,18 @@ mod charter;
 
 use super::*;
 use crate::{
-    Authorities, ChainId, Epoch, EpochRecord, ForkChange, Height, KeyPair, QuorumRule,
+    ChainId, Epoch, EpochRecord, ForkChange, GenesisAuthorities, Height, KeyPair, QuorumRule,
     SignedRecord, ValidatorSet,
-    membership::{PlannedFault, RecordKind, check_pending_record, check_planned},
+    membership::{PlannedRecordFault, RecordKind, check_pending_record, check_planned},
     recovery::{
-        ChainView, CheckDraft, ExecuteAdopted, RecordRejection, RecordValidationError,
-        ValidatorSets, restart_record, validate_record,
+        AdoptedBlockExecution, ChainView, DraftSignatureChecks, RecordRejection,
+        RecordValidationError, ValidatorSets, restart_record, validate_record,
     },
 };
 
 const CHAIN: ChainRef = ChainRef {
     id: ChainId(7),
-    genesis: Hash([7; 32]),
+    genesis_hash: Hash([7; 32]),
 };
 
 fn key(seed: u8) -> KeyPair {
@@ -36,15 +36,15 @@ fn member(node: u8) -> Member {
     }
 }
 
-fn authorities() -> Authorities {
-    Authorities {
-        genesis_key: Some(key(99).public()),
+fn authorities() -> GenesisAuthorities {
+    GenesisAuthorities {
+        first_authority_key: Some(key(99).public()),
         offline_keys: None,
     }
 }
 
-fn founders() -> Vec<Founder> {
-    let founder = |owner| Founder {
+fn founders() -> Vec<FoundingOwner> {
+    let founder = |owner| FoundingOwner {
         name: name(owner),
         key: owner_key(owner).public(),
         validators: vec![key(owner).public()],
@@ -59,7 +59,7 @@ fn unowned() -> EpochRecord {
 fn genesis() -> EpochRecord {
     let mut record = unowned();
     record.ownership = Some(Box::new(
-        Founder::ownership(&founders(), &record.members).unwrap(),
+        FoundingOwner::ownership(&founders(), &record.members).unwrap(),
     ));
     record
 }
@@ -72,7 +72,7 @@ fn next(old: &EpochRecord) -> EpochRecord {
     EpochRecord {
         number: Epoch(old.number.0 + 1),
         kind: RecordKind::Planned,
-        succeeds: old.hash(&CHAIN),
+        predecessor_hash: old.hash(&CHAIN),
         ownership: old
             .ownership
             .as_deref()
@@ -89,15 +89,15 @@ fn owned(record: &mut EpochRecord) -> &mut Ownership {
 fn seat(record: &mut EpochRecord, position: usize, node: u8, endorser: u8) {
     let endorsement = Endorsement::new(&CHAIN, &member(node), &owner_key(endorser));
     record.members[position] = member(node);
-    owned(record).seats[position].tenure = Tenure::Endorsed(endorsement.signature);
+    owned(record).seats[position].tenure = SeatEntitlement::Endorsed(endorsement.signature);
 }
 
 fn vacate(record: &mut EpochRecord, position: usize) {
-    record.members[position] = placeholder(&record.succeeds, position);
-    owned(record).seats[position].tenure = Tenure::Vacant;
+    record.members[position] = placeholder(&record.predecessor_hash, position);
+    owned(record).seats[position].tenure = SeatEntitlement::Vacant;
 }
 
-fn approvals(decision: &Decision, owners: &[u8]) -> Vec<Approval> {
+fn approvals(decision: &ApprovableDecision, owners: &[u8]) -> Vec<Approval> {
     let approve = |owner: &u8| Approval::new(&CHAIN, decision, &owner_key(*owner));
     owners.iter().map(approve).collect()
 }
@@ -105,7 +105,7 @@ fn approvals(decision: &Decision, owners: &[u8]) -> Vec<Approval> {
 fn approved(record: &EpochRecord, owners: &[u8]) -> SignedRecord {
     let hash = record.hash(&CHAIN);
     SignedRecord {
-        approvals: approvals(&Decision::Record { hash }, owners),
+        approvals: approvals(&ApprovableDecision::Record { hash }, owners),
         ..record.clone().sign(&CHAIN, &key(99))
     }
 }
@@ -114,7 +114,7 @@ fn judged(old: &EpochRecord, record: &EpochRecord, owners: &[u8]) -> Result<(), 
     let signed = approved(record, owners);
     check_planned(&CHAIN, &authorities(), &set(old), Height(1), &signed).map_err(
         |fault| match fault {
-            PlannedFault::Owners(fault) => fault,
+            PlannedRecordFault::Owners(fault) => fault,
             other => panic!("{other}"),
         },
     )
@@ -166,7 +166,10 @@ fn governance_changes_need_approval_by_the_owners_of_over_two_thirds_of_the_seat
     for (place, change) in changes.into_iter().enumerate() {
         let mut record = next(&old);
         change(&mut record);
-        let refused = Err(OwnerFault::NotApproved { have: 2, needed: 3 });
+        let refused = Err(OwnerFault::NotApproved {
+            approving_seats: 2,
+            required_seats: 3,
+        });
         assert_eq!(judged(&old, &record, &[1, 1, 2, 5, 9]), refused, "{place}");
         assert_eq!(judged(&old, &record, &[1, 2, 3]), Ok(()), "{place}");
         let waits = check_pending_record(
@@ -203,7 +206,7 @@ fn vacant_seats_must_hold_placeholders_and_leave_enough_validators_for_a_quorum(
         "it stays vacant"
     );
     let mut claimed = next(&record);
-    owned(&mut claimed).seats[3].tenure = Tenure::Held;
+    owned(&mut claimed).seats[3].tenure = SeatEntitlement::Held;
     assert!(matches!(
         judged(&record, &claimed, &[]),
         Err(OwnerFault::NotEndorsed { .. })
@@ -211,7 +214,7 @@ fn vacant_seats_must_hold_placeholders_and_leave_enough_validators_for_a_quorum(
 
     let mut moved = next(&record);
     moved.members[1] = record.members[3].clone();
-    owned(&mut moved).seats[1].tenure = Tenure::Vacant;
+    owned(&mut moved).seats[1].tenure = SeatEntitlement::Vacant;
     seat(&mut moved, 3, 5, 4);
     let found = judged(&record, &moved, &[4]);
     assert!(
@@ -225,7 +228,7 @@ fn vacant_seats_must_hold_placeholders_and_leave_enough_validators_for_a_quorum(
     assert!(matches!(found, Err(OwnerFault::Placeholder { .. })));
     vacate(&mut record, 2);
     let too_many = OwnerFault::Vacancies {
-        occupied: 2,
+        occupied_seats: 2,
         quorum: 3,
     };
     assert_eq!(check_succession(&CHAIN, &set(&old), &record), Err(too_many));
@@ -238,10 +241,10 @@ fn a_forged_duplicate_or_dropped_revocation_is_refused() {
     let revoke = |signer| Revocation::new(&CHAIN, key(5).public(), &owner_key(signer));
     let mut record = next(&old);
     for wrong in [vec![revoke(1)], vec![revoke(2), revoke(2)]] {
-        owned(&mut record).owners[1].revoked = wrong;
+        owned(&mut record).owners[1].node_revocations = wrong;
         assert_eq!(judged(&old, &record, &[]), refused);
     }
-    owned(&mut record).owners[1].revoked = vec![revoke(2)];
+    owned(&mut record).owners[1].node_revocations = vec![revoke(2)];
     assert_eq!(judged(&old, &record, &[]), Ok(()));
 
     let mut later = next(&record);
@@ -250,7 +253,7 @@ fn a_forged_duplicate_or_dropped_revocation_is_refused() {
         judged(&record, &later, &[]),
         Err(OwnerFault::NotEndorsed { .. })
     ));
-    owned(&mut later).owners[1].revoked.clear();
+    owned(&mut later).owners[1].node_revocations.clear();
     assert_eq!(judged(&record, &later, &[1, 2, 3, 4]), refused);
 }
 
@@ -295,8 +298,8 @@ fn consent_to_data_loss_needs_a_supermajority_of_owners_for_the_lost_epoch() {
     ];
     for (epoch, owners, consents) in table {
         signed.approvals = approvals(
-            &Decision::DataLoss {
-                epoch: Epoch(epoch),
+            &ApprovableDecision::DataLoss {
+                lost_epoch: Epoch(epoch),
             },
             owners,
         );
@@ -310,13 +313,13 @@ fn consent_to_data_loss_needs_a_supermajority_of_owners_for_the_lost_epoch() {
 
 struct NoLedger;
 
-impl CheckDraft for NoLedger {}
+impl DraftSignatureChecks for NoLedger {}
 
-impl ExecuteAdopted for NoLedger {
+impl AdoptedBlockExecution for NoLedger {
     type Executed = ();
     type Error = ();
 
-    fn hash(&self, _: &[u8]) -> Result<Hash, crate::recovery::BlockFault> {
+    fn hash(&self, _: &[u8]) -> Result<Hash, crate::recovery::AdoptedBlockFault> {
         unreachable!("a restart adopts no block")
     }
 
@@ -399,10 +402,10 @@ fn a_forced_record_based_on_an_epoch_before_ownership_is_refused_without_a_confl
 #[test]
 fn founders_must_have_distinct_keys_and_list_each_validator_exactly_once() {
     let members = unowned().members;
-    let with = |change: fn(&mut Vec<Founder>)| {
+    let with = |change: fn(&mut Vec<FoundingOwner>)| {
         let mut founders = founders();
         change(&mut founders);
-        Founder::ownership(&founders, &members).unwrap_err()
+        FoundingOwner::ownership(&founders, &members).unwrap_err()
     };
     assert_eq!(with(|all| all.truncate(3)), OwnerFault::Unowned);
     let twice = with(|all| all[1].validators.push(key(1).public()));
@@ -414,7 +417,7 @@ fn founders_must_have_distinct_keys_and_list_each_validator_exactly_once() {
     let line = format!("org1, {}, {}", owner_key(1).public(), key(1).public());
     assert_eq!(line.parse(), Ok(founders().remove(0)));
     for bad in ["", "org1", "org1,0x00", &line.replace("org1", "Org 1")] {
-        assert!(bad.parse::<Founder>().is_err(), "{bad}");
+        assert!(bad.parse::<FoundingOwner>().is_err(), "{bad}");
     }
 }
 
@@ -424,7 +427,7 @@ fn ownership_is_encoded_behind_a_reserved_tag_and_adds_no_bytes_when_absent() {
     let fields = (
         plain.number,
         &plain.kind,
-        plain.succeeds,
+        plain.predecessor_hash,
         &plain.members,
         plain.base_height,
         plain.expiry_height,

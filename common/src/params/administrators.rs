@@ -25,7 +25,8 @@ pub const MAX_ADMINISTRATORS: usize = 64;
     ToSchema,
 )]
 #[serde(default, deny_unknown_fields)]
-pub struct Administrators {
+#[schema(as = Administrators)]
+pub struct AdministratorChanges {
     /// Accounts that become administrators. At least one is required, so that the chain is never
     /// left without an administrator.
     pub grant: Vec<AccountAddress>,
@@ -33,7 +34,7 @@ pub struct Administrators {
     pub revoke: Vec<AccountAddress>,
 }
 
-impl Administrators {
+impl AdministratorChanges {
     /// Checks that an administrator remains, and that the accounts are distinct and not too many.
     pub(super) fn check(&self) -> Result<(), ParamsFault> {
         let accounts = [&self.grant[..], &self.revoke].concat();
@@ -50,7 +51,7 @@ impl Administrators {
 }
 
 /// Formats as the command line takes it: `0xNEW,-0xOLD`.
-impl fmt::Display for Administrators {
+impl fmt::Display for AdministratorChanges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let granted = self.grant.iter().map(ToString::to_string);
         let revoked = self.revoke.iter().map(|account| format!("-{account}"));

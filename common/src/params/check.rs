@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::{ChainParams, MAX_ADMINISTRATORS, Param, ParamsUpdate};
 use crate::{
-    genesis::{GenesisDocument, Timing},
+    genesis::{ConsensusTiming, GenesisDocument},
     ids::Height,
     limits::{
         BlockLimits, MAX_BLOCK_BYTES_RANGE, MAX_BLOCK_RECORD_BYTES, MAX_CODE_BYTES_RANGE,
@@ -45,33 +45,39 @@ pub enum ParamsFault {
     },
     /// The limits permit a block that no node can store.
     #[error(
-        "a block could be decided that no node can store: block {block} + logs {logs} + receipts and senders {receipts} + \
-         epoch record, proof and prefix {rest} = {} bytes > {MAX_BLOCK_RECORD_BYTES} bytes of a record of the block log; \
+        "a block could be decided that no node can store: block {block_bytes} + logs {log_bytes} + receipts and senders {receipt_bytes} + \
+         epoch record, proof and prefix {other_bytes} = {} bytes > {MAX_BLOCK_RECORD_BYTES} bytes of a record of the block log; \
          with this max-block-bytes, gas-limit may be at most {gas_limit_max}",
-        .block.saturating_add(*.logs).saturating_add(*.receipts).saturating_add(*.rest)
+        .block_bytes.saturating_add(*.log_bytes).saturating_add(*.receipt_bytes).saturating_add(*.other_bytes)
     )]
     Unstorable {
         /// Bytes of the encoded block.
-        block: u64,
+        #[serde(rename = "block")]
+        block_bytes: u64,
         /// Bytes of its logs.
-        logs: u64,
+        #[serde(rename = "logs")]
+        log_bytes: u64,
         /// Bytes of its receipts and senders.
-        receipts: u64,
+        #[serde(rename = "receipts")]
+        receipt_bytes: u64,
         /// Bytes of all other parts.
-        rest: u64,
+        #[serde(rename = "rest")]
+        other_bytes: u64,
         /// Largest gas limit with the other limits as they are.
         gas_limit_max: u64,
     },
     /// The pause between blocks under load would be longer than the interval between empty blocks.
     #[error(
-        "the pause between blocks under load ({pause_ms} ms) is above empty-block-interval ({empty_ms} ms); lower \
+        "the pause between blocks under load ({block_pause_ms} ms) is above empty-block-interval ({empty_block_interval_ms} ms); lower \
          min-block-interval or raise empty-block-interval"
     )]
     Intervals {
         /// The pause: the minimum block interval, or if that is 0 the batch timeout of the genesis.
-        pause_ms: u64,
+        #[serde(rename = "pause_ms")]
+        block_pause_ms: u64,
         /// The interval between empty blocks.
-        empty_ms: u64,
+        #[serde(rename = "empty_ms")]
+        empty_block_interval_ms: u64,
     },
     /// Permissions are already on, and the authority alone cannot name another administrator.
     #[error(
@@ -145,17 +151,19 @@ fn reason_for_bounds(param: Param) -> &'static str {
 pub enum ParamsWarning {
     /// A round has too little time for the slowest block.
     #[error(
-        "gas-limit={gas_limit}: a block of the slowest transactions takes {slowest_ms} ms ({gas_limit} / {} Mgas/s), and a \
-         round leaves {round_ms} ms for it; under hostile load, blocks above {gas_limit_max} gas may need several rounds",
+        "gas-limit={gas_limit}: a block of the slowest transactions takes {slowest_block_ms} ms ({gas_limit} / {} Mgas/s), and a \
+         round leaves {round_execution_ms} ms for it; under hostile load, blocks above {gas_limit_max} gas may need several rounds",
         SLOWEST_GAS_PER_MS / 1_000
     )]
     SlowBlocks {
         /// The gas limit.
         gas_limit: u64,
         /// Execution time of the slowest block.
-        slowest_ms: u64,
+        #[serde(rename = "slowest_ms")]
+        slowest_block_ms: u64,
         /// Time that a round has for execution.
-        round_ms: u64,
+        #[serde(rename = "round_ms")]
+        round_execution_ms: u64,
         /// Largest gas limit that a round has time to execute.
         gas_limit_max: u64,
     },
@@ -166,11 +174,12 @@ pub enum ParamsWarning {
     )]
     RewardUnspendable,
     /// The base fee floor is so high that few accounts could pay for a transaction.
-    #[error("base-fee-floor={floor}wei: a plain transfer costs at least {} ether ({MIN_TRANSACTION_GAS} gas x the floor), and accounts \
-         with less cannot send anything", format_ether(transfer_cost_wei(*.floor)))]
+    #[error("base-fee-floor={base_fee_floor}wei: a plain transfer costs at least {} ether ({MIN_TRANSACTION_GAS} gas x the floor), and accounts \
+         with less cannot send anything", format_ether(transfer_cost_wei(*.base_fee_floor)))]
     Unaffordable {
         /// The floor, wei.
-        floor: u64,
+        #[serde(rename = "floor")]
+        base_fee_floor: u64,
     },
     /// The gas limit is too low for ordinary contracts.
     #[error("gas-limit={gas_limit}: after the {MIN_TRANSACTION_GAS} gas that every transaction costs, {} are left; a token transfer or a \
@@ -181,13 +190,15 @@ pub enum ParamsWarning {
     },
     /// The largest allowed transaction does not fit into a block.
     #[error(
-        "max-transaction-bytes={transaction} is above max-block-bytes={block}, so no block holds the largest transactions"
+        "max-transaction-bytes={max_transaction_bytes} is above max-block-bytes={max_block_bytes}, so no block holds the largest transactions"
     )]
     TransactionAboveBlock {
         /// Largest transaction, bytes.
-        transaction: u64,
+        #[serde(rename = "transaction")]
+        max_transaction_bytes: u64,
         /// Largest block, bytes.
-        block: u64,
+        #[serde(rename = "block")]
+        max_block_bytes: u64,
     },
 }
 
@@ -205,14 +216,14 @@ fn format_ether(wei: u128) -> String {
 
 /// The values that only the genesis sets, and that limit what the other parameters may be.
 #[derive(Clone, Debug, Default)]
-pub struct FixedParams {
+pub struct GenesisOnlyParams {
     /// The timing of the genesis. Its block intervals are the initial ones, not the current ones.
-    pub timing: Timing,
+    pub timing: ConsensusTiming,
     /// Limit on the bytes of logs in a block.
     pub max_log_bytes: Option<u64>,
 }
 
-impl From<&GenesisDocument> for FixedParams {
+impl From<&GenesisDocument> for GenesisOnlyParams {
     fn from(genesis: &GenesisDocument) -> Self {
         Self {
             timing: genesis.axolotl().timing.clone(),
@@ -221,7 +232,7 @@ impl From<&GenesisDocument> for FixedParams {
     }
 }
 
-impl FixedParams {
+impl GenesisOnlyParams {
     /// Checks that an update may be applied to the parameters `before`.
     pub(super) fn check(
         &self,
@@ -233,7 +244,7 @@ impl FixedParams {
         if let Some(administrators) = update.administrator_changes() {
             // The field `permissions_administrator` can only switch permissions on. Replacing
             // administrators takes the field `administrators`.
-            if before.permissions && update.administrators.is_none() {
+            if before.requires_account_roles && update.administrators.is_none() {
                 return Err(ParamsFault::PermissionsOn);
             }
             administrators.check()?;
@@ -282,7 +293,10 @@ impl FixedParams {
         let pause_ms = params.timing(&self.timing).max_pause_ms();
         let empty_ms = params.empty_block_interval_ms;
         if pause_ms > empty_ms {
-            return Err(ParamsFault::Intervals { pause_ms, empty_ms });
+            return Err(ParamsFault::Intervals {
+                block_pause_ms: pause_ms,
+                empty_block_interval_ms: empty_ms,
+            });
         }
         Ok(())
     }
@@ -300,10 +314,10 @@ impl FixedParams {
 
         let size = unstorable.largest_record;
         Err(ParamsFault::Unstorable {
-            block: size.block,
-            logs: size.logs,
-            receipts: size.receipts,
-            rest: size.epoch_record + size.proof + size.prefix,
+            block_bytes: size.block_bytes,
+            log_bytes: size.log_bytes,
+            receipt_bytes: size.receipt_bytes,
+            other_bytes: size.epoch_record_bytes + size.proof_bytes + size.prefix_bytes,
             gas_limit_max: unstorable.max_storable_gas_limit.unwrap_or_default(),
         })
     }
@@ -315,8 +329,8 @@ impl FixedParams {
         if let Err(slow) = check_execution_time(params.gas_limit, &self.timing) {
             warnings.push(ParamsWarning::SlowBlocks {
                 gas_limit: slow.gas_limit,
-                slowest_ms: slow.slowest_ms,
-                round_ms: slow.round_ms,
+                slowest_block_ms: slow.slowest_block_ms,
+                round_execution_ms: slow.round_execution_ms,
                 gas_limit_max: slow.gas_limit_max,
             });
         }
@@ -327,7 +341,7 @@ impl FixedParams {
 
         if transfer_cost_wei(params.base_fee_floor) >= COSTLY_TRANSFER_WEI {
             warnings.push(ParamsWarning::Unaffordable {
-                floor: params.base_fee_floor,
+                base_fee_floor: params.base_fee_floor,
             });
         }
 
@@ -339,8 +353,8 @@ impl FixedParams {
 
         if params.max_transaction_bytes > params.max_block_bytes {
             warnings.push(ParamsWarning::TransactionAboveBlock {
-                transaction: params.max_transaction_bytes,
-                block: params.max_block_bytes,
+                max_transaction_bytes: params.max_transaction_bytes,
+                max_block_bytes: params.max_block_bytes,
             });
         }
 

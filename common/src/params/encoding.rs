@@ -7,12 +7,12 @@ use std::io;
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use super::{Administrators, ParamsChange, ParamsRequest};
+use super::{AdministratorChanges, ParamsChange, ParamsRequest};
 
 /// The wire format. Borsh skips the fields that were added to a request after version 1, so each
 /// later version has a variant that appends them to the request.
 #[derive(BorshSerialize, BorshDeserialize)]
-enum EncodedChange {
+enum EncodedParamsChange {
     Set(Box<ParamsRequest>),
     Cancel,
     Withdraw,
@@ -20,12 +20,16 @@ enum EncodedChange {
     /// Version 2: appends `max_base_fee_multiple`.
     SetWithMultiple(Box<ParamsRequest>, u64),
     /// Version 3: appends `max_base_fee_multiple` and `administrators`.
-    SetWithAdministrators(Box<ParamsRequest>, Option<u64>, Administrators),
+    SetWithAdministrators(Box<ParamsRequest>, Option<u64>, AdministratorChanges),
     /// Version 4: appends the same fields as version 3, and implies `short_signatures`.
-    SetWithShortSignatures(Box<ParamsRequest>, Option<u64>, Option<Administrators>),
+    SetWithShortSignatures(
+        Box<ParamsRequest>,
+        Option<u64>,
+        Option<AdministratorChanges>,
+    ),
 }
 
-impl EncodedChange {
+impl EncodedParamsChange {
     /// Returns the oldest variant that can express a request.
     fn of_request(request: Box<ParamsRequest>) -> Self {
         let multiple = request.values.max_base_fee_multiple;
@@ -46,10 +50,10 @@ impl EncodedChange {
 impl BorshSerialize for ParamsChange {
     fn serialize<W: io::Write>(&self, writer: &mut W) -> io::Result<()> {
         let encoded = match self.clone() {
-            Self::Set(request) => EncodedChange::of_request(request),
-            Self::Cancel => EncodedChange::Cancel,
-            Self::Withdraw => EncodedChange::Withdraw,
-            Self::Revoke => EncodedChange::Revoke,
+            Self::Set(request) => EncodedParamsChange::of_request(request),
+            Self::Cancel => EncodedParamsChange::Cancel,
+            Self::Withdraw => EncodedParamsChange::Withdraw,
+            Self::Revoke => EncodedParamsChange::Revoke,
         };
         encoded.serialize(writer)
     }
@@ -57,21 +61,21 @@ impl BorshSerialize for ParamsChange {
 
 impl BorshDeserialize for ParamsChange {
     fn deserialize_reader<R: io::Read>(reader: &mut R) -> io::Result<Self> {
-        Ok(match EncodedChange::deserialize_reader(reader)? {
-            EncodedChange::Set(request) => Self::Set(request),
-            EncodedChange::Cancel => Self::Cancel,
-            EncodedChange::Withdraw => Self::Withdraw,
-            EncodedChange::Revoke => Self::Revoke,
-            EncodedChange::SetWithMultiple(mut request, multiple) => {
+        Ok(match EncodedParamsChange::deserialize_reader(reader)? {
+            EncodedParamsChange::Set(request) => Self::Set(request),
+            EncodedParamsChange::Cancel => Self::Cancel,
+            EncodedParamsChange::Withdraw => Self::Withdraw,
+            EncodedParamsChange::Revoke => Self::Revoke,
+            EncodedParamsChange::SetWithMultiple(mut request, multiple) => {
                 request.values.max_base_fee_multiple = Some(multiple);
                 Self::Set(request)
             }
-            EncodedChange::SetWithAdministrators(mut request, multiple, administrators) => {
+            EncodedParamsChange::SetWithAdministrators(mut request, multiple, administrators) => {
                 request.values.max_base_fee_multiple = multiple;
                 request.values.administrators = Some(administrators);
                 Self::Set(request)
             }
-            EncodedChange::SetWithShortSignatures(mut request, multiple, administrators) => {
+            EncodedParamsChange::SetWithShortSignatures(mut request, multiple, administrators) => {
                 request.values.max_base_fee_multiple = multiple;
                 request.values.administrators = administrators;
                 request.values.short_signatures = true;

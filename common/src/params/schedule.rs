@@ -6,7 +6,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{ChainParams, FixedParams, ParamsFault, ParamsUpdate};
+use super::{ChainParams, GenesisOnlyParams, ParamsFault, ParamsUpdate};
 use crate::{ids::Height, short_form::SHORT_FORM_VERSION};
 
 /// New parameter values, and the height from which they apply.
@@ -60,7 +60,7 @@ impl ParamsChange {
 
     /// Returns whether the record changes administrators on a chain whose permissions are on.
     pub fn replaces_administrators(&self, before: &ChainParams) -> bool {
-        before.permissions
+        before.requires_account_roles
             && self
                 .request()
                 .is_some_and(|request| request.values.administrator_changes().is_some())
@@ -146,7 +146,7 @@ impl ParamsSchedule {
         let scheduled = self.newest();
         let needed_approval = scheduled.fee_recipient != self.in_force.fee_recipient
             || scheduled.block_reward != self.in_force.block_reward
-            || scheduled.permissions != self.in_force.permissions;
+            || scheduled.requires_account_roles != self.in_force.requires_account_roles;
         if needed_approval {
             ParamsChange::Revoke
         } else {
@@ -163,7 +163,7 @@ impl ParamsSchedule {
         &self,
         change: &ParamsChange,
         height: Height,
-        fixed: &FixedParams,
+        fixed: &GenesisOnlyParams,
     ) -> Result<Self, ParamsFault> {
         let current = self.as_of(height);
 

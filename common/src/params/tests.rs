@@ -13,7 +13,7 @@ fn carry(
     change: &ParamsChange,
     height: u64,
 ) -> Result<ParamsSchedule, ParamsFault> {
-    schedule.with_change(change, Height(height), &FixedParams::default())
+    schedule.with_change(change, Height(height), &GenesisOnlyParams::default())
 }
 
 #[test]
@@ -120,12 +120,12 @@ fn a_high_gas_limit_and_an_unspendable_reward_are_accepted_with_warnings() {
     let params = carry(&ParamsSchedule::default(), &change, 1)
         .unwrap()
         .newest();
-    let warnings = FixedParams::default().warnings(&params);
+    let warnings = GenesisOnlyParams::default().warnings(&params);
     assert!(matches!(
         warnings[..],
         [
             ParamsWarning::SlowBlocks {
-                slowest_ms: 1_765,
+                slowest_block_ms: 1_765,
                 ..
             },
             ParamsWarning::RewardUnspendable
@@ -218,7 +218,7 @@ fn setting_the_fee_multiple_needs_record_version_2_but_setting_the_floor_does_no
 #[test]
 fn a_fee_multiple_parses_from_a_positive_integer_with_optional_x_or_from_none() {
     let read = |text: &str| {
-        text.parse::<FeeMultiple>()
+        text.parse::<MaxBaseFeeMultiple>()
             .map(|multiple| multiple.0.map(u64::from))
     };
     assert_eq!(
@@ -259,7 +259,7 @@ fn a_list_of_administrators_is_encoded_as_record_version_3() {
 #[test]
 fn replacing_administrators_must_grant_the_role_and_cannot_be_scheduled() {
     let on = ParamsSchedule::from(ChainParams {
-        permissions: true,
+        requires_account_roles: true,
         ..ChainParams::default()
     });
     let (one, two) = (AccountAddress([1; 20]), AccountAddress([2; 20]));
@@ -301,7 +301,7 @@ fn warnings_about_high_fees_and_tiny_blocks_show_the_figures() {
         max_block_bytes: 65_536,
         ..ChainParams::default()
     };
-    let warnings = FixedParams::default().warnings(&params);
+    let warnings = GenesisOnlyParams::default().warnings(&params);
     assert_eq!(warnings.len(), 3, "{warnings:?}");
     for (warning, figure) in
         warnings
@@ -320,7 +320,7 @@ fn enabling_short_signatures_needs_record_version_4_and_cannot_be_scheduled() {
     assert_eq!(borsh::from_slice::<ParamsChange>(&bytes).unwrap(), change);
     assert_eq!(change.version(), 4);
 
-    let (off, fixed) = (ParamsSchedule::default(), FixedParams::default());
+    let (off, fixed) = (ParamsSchedule::default(), GenesisOnlyParams::default());
     let on = off.with_change(&change, Height(5), &fixed).unwrap();
     assert!(on.at(Height(6)).short_signatures && on.newest().version() == 4);
     assert_eq!(

@@ -74,16 +74,16 @@ impl<'de> Deserialize<'de> for Wei {
 
 /// The highest base fee as a multiple of the floor, as a person types it: `1`, `10x` or `none`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FeeMultiple(pub Option<NonZeroU64>);
+pub struct MaxBaseFeeMultiple(pub Option<NonZeroU64>);
 
-/// The error for a text that is not a valid [`FeeMultiple`].
+/// The error for a text that is not a valid [`MaxBaseFeeMultiple`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "expected a whole multiple of the base fee floor, such as 1 for a fixed fee, or `none` for no bound"
 )]
 pub struct ParseFeeMultipleError;
 
-impl FromStr for FeeMultiple {
+impl FromStr for MaxBaseFeeMultiple {
     type Err = ParseFeeMultipleError;
 
     fn from_str(text: &str) -> Result<Self, ParseFeeMultipleError> {

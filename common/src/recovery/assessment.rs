@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{StatedLock, Statement};
+use super::{SealStatement, StatedLock};
 use crate::{
     crypto::PublicKey,
     ids::{Epoch, Hash, Height, Round},
@@ -59,22 +59,22 @@ pub struct RecoveryAssessment {
     /// The lock whose block is adopted at the height above the head, if there is one.
     pub adopted_lock: Option<StatedLock>,
     /// The survivors that are locked on the adopted block, and can therefore provide it.
-    pub block_holders: Vec<PublicKey>,
+    pub adopted_block_holders: Vec<PublicKey>,
     /// Number of the planned record that the adopted block carries, if there is one.
-    pub planned_epoch: Option<Epoch>,
+    pub carried_record_epoch: Option<Epoch>,
     /// Members of the governing epoch whose statements count.
     pub survivors: BTreeSet<PublicKey>,
     /// How many survivors may lie without making the recovery unsafe. If the adopted block carries
     /// a planned record, this is the smaller margin of the two epochs.
-    pub margin: i64,
+    pub tolerated_liars: i64,
     /// Authors whose statements do not count, each with the reason.
-    pub ignored_authors: Vec<(PublicKey, &'static str)>,
+    pub ignored_statement_authors: Vec<(PublicKey, &'static str)>,
 }
 
 impl RecoveryAssessment {
     /// Returns the epoch that the recovery record must succeed.
     pub fn predecessor_epoch(&self) -> Epoch {
-        self.planned_epoch.unwrap_or(self.governing_epoch)
+        self.carried_record_epoch.unwrap_or(self.governing_epoch)
     }
 
     /// Returns height and hash of the last block before the new epoch: the adopted block if there
@@ -105,16 +105,18 @@ pub enum RecoveryObstacle {
     #[error("unknown epoch {0}")]
     UnknownEpoch(Epoch),
     /// Too few members of an epoch are sealed.
-    #[error("{have} of {n} validators of epoch {epoch} have sent a statement, {needed} required")]
+    #[error(
+        "{survivor_count} of {validator_count} validators of epoch {epoch} have sent a statement, {required_survivors} required"
+    )]
     TooFewSurvivors {
         /// The epoch.
         epoch: Epoch,
         /// Members whose statements count.
-        have: usize,
+        survivor_count: usize,
         /// Members needed.
-        needed: usize,
+        required_survivors: usize,
         /// Members of the epoch.
-        n: usize,
+        validator_count: usize,
     },
     /// Two different blocks have a proof-of-lock in the same round, so more validators have
     /// equivocated than the chain tolerates.
@@ -142,12 +144,12 @@ impl RecoveryObstacle {
 
 /// Returns whether another validator saw a later vote by a statement's author than the author
 /// reports. Then the author's disk was rolled back, and the statement may omit a lock.
-fn is_stale(statement: &Statement, all_statements: &[&Statement]) -> bool {
+fn is_stale(statement: &SealStatement, all_statements: &[&SealStatement]) -> bool {
     let last_reported = statement.last_vote.map(|signed| signed.vote.position());
 
     all_statements
         .iter()
-        .flat_map(|other| &other.seen)
+        .flat_map(|other| &other.highest_peer_votes)
         .map(|signed| &signed.vote)
         .filter(|vote| vote.validator == statement.author)
         // An intact consensus log may lack the votes of heights that are already final.
@@ -157,19 +159,19 @@ fn is_stale(statement: &Statement, all_statements: &[&Statement]) -> bool {
         // A rollback is still exposed. Votes in the governing or a later epoch rank above the older
         // ones, so others report those. And an author that was rolled back to before the record
         // states the older epoch as governing, so its votes in that epoch are compared.
-        .filter(|vote| vote.epoch >= statement.governing)
+        .filter(|vote| vote.epoch >= statement.governing_epoch)
         .any(|vote| Some(vote.position()) > last_reported)
 }
 
 /// Determines from the survivors' statements where the chain continues.
 ///
-/// The statements must have passed [`Statement::check`]. If an author has several, the last one
+/// The statements must have passed [`SealStatement::check`]. If an author has several, the last one
 /// counts. `sets` must contain every epoch in which there may be votes.
 ///
 /// # Errors
 /// When too few members have sealed, or the statements contradict one another.
 pub fn assess_statements(
-    statements: &[&Statement],
+    statements: &[&SealStatement],
     sets: &ValidatorSets,
 ) -> Result<RecoveryAssessment, RecoveryObstacle> {
     assess(statements, sets, false)
@@ -181,22 +183,22 @@ pub fn assess_statements(
 /// # Errors
 /// When no member has sealed, or the statements contradict one another.
 pub fn assess_statements_forced(
-    statements: &[&Statement],
+    statements: &[&SealStatement],
     sets: &ValidatorSets,
 ) -> Result<RecoveryAssessment, RecoveryObstacle> {
     assess(statements, sets, true)
 }
 
 fn assess(
-    statements: &[&Statement],
+    statements: &[&SealStatement],
     sets: &ValidatorSets,
     is_forced: bool,
 ) -> Result<RecoveryAssessment, RecoveryObstacle> {
-    let latest_by_author: BTreeMap<PublicKey, &Statement> = statements
+    let latest_by_author: BTreeMap<PublicKey, &SealStatement> = statements
         .iter()
         .map(|statement| (statement.author, *statement))
         .collect();
-    let latest_statements: Vec<&Statement> = latest_by_author.into_values().collect();
+    let latest_statements: Vec<&SealStatement> = latest_by_author.into_values().collect();
 
     // An author that has forgotten votes may have forgotten a lock too, so it is not a survivor.
     let mut trusted_statements = Vec::new();
@@ -213,7 +215,7 @@ fn assess(
     }
 
     let highest = statement_with_highest_head(&trusted_statements)?;
-    let governing_epoch = highest.governing;
+    let governing_epoch = highest.governing_epoch;
     let governing_set = sets
         .get(&governing_epoch)
         .ok_or(RecoveryObstacle::UnknownEpoch(governing_epoch))?;
@@ -230,7 +232,8 @@ fn assess(
         .filter(|statement| survivors.contains(&statement.author))
         .filter_map(|statement| Some((&statement.author, statement.lock.as_ref()?)))
         .filter(|(_, lock)| {
-            lock.proof.height == highest.head.next() && lock.proof.epoch == governing_epoch
+            lock.proof_of_lock.height == highest.head.next()
+                && lock.proof_of_lock.epoch == governing_epoch
         })
         .collect();
     let adopted_lock = lock_of_highest_round(&locks)?;
@@ -243,7 +246,7 @@ fn assess(
     // If the adopted block carries a planned record, the validators of that record may already have
     // voted above the block. So enough of them must have sealed as well.
     let mut margin = safety_margin(survivors.len(), governing_set);
-    let planned_epoch = adopted_lock.and_then(|lock| lock.carries);
+    let planned_epoch = adopted_lock.and_then(|lock| lock.carried_record_epoch);
     if let Some(epoch) = planned_epoch {
         let planned_set = sets
             .get(&epoch)
@@ -258,19 +261,19 @@ fn assess(
         head_hash: highest.head_hash,
         governing_epoch,
         adopted_lock: adopted_lock.cloned(),
-        block_holders,
-        planned_epoch,
+        adopted_block_holders: block_holders,
+        carried_record_epoch: planned_epoch,
         survivors,
-        margin,
-        ignored_authors,
+        tolerated_liars: margin,
+        ignored_statement_authors: ignored_authors,
     })
 }
 
 /// Returns a statement with the highest head. All statements of that height must agree on the block
 /// and on the epoch that follows it.
 fn statement_with_highest_head<'a>(
-    statements: &[&'a Statement],
-) -> Result<&'a Statement, RecoveryObstacle> {
+    statements: &[&'a SealStatement],
+) -> Result<&'a SealStatement, RecoveryObstacle> {
     let highest = statements
         .iter()
         .copied()
@@ -280,7 +283,9 @@ fn statement_with_highest_head<'a>(
     let contradicting = statements
         .iter()
         .filter(|other| other.head == highest.head)
-        .find(|other| other.head_hash != highest.head_hash || other.governing != highest.governing);
+        .find(|other| {
+            other.head_hash != highest.head_hash || other.governing_epoch != highest.governing_epoch
+        });
     if let Some(other) = contradicting {
         return Err(RecoveryObstacle::ConflictingHeads {
             height: highest.head,
@@ -292,7 +297,7 @@ fn statement_with_highest_head<'a>(
 
 /// Returns the members of `set` that have sealed its `epoch`, if they are enough for a recovery.
 fn require_survivors(
-    statements: &[&Statement],
+    statements: &[&SealStatement],
     epoch: Epoch,
     set: &ValidatorSet,
     is_forced: bool,
@@ -303,7 +308,7 @@ fn require_survivors(
         let is_member_on_own_volume = set
             .member(&statement.author)
             .is_some_and(|member| member.volume_id == statement.volume);
-        if is_member_on_own_volume && statement.sealed >= epoch {
+        if is_member_on_own_volume && statement.sealed_epoch >= epoch {
             survivors.insert(statement.author);
         }
     }
@@ -312,9 +317,9 @@ fn require_survivors(
     if survivors.len() < needed {
         return Err(RecoveryObstacle::TooFewSurvivors {
             epoch,
-            have: survivors.len(),
-            needed,
-            n: set.len(),
+            survivor_count: survivors.len(),
+            required_survivors: needed,
+            validator_count: set.len(),
         });
     }
     Ok(survivors)

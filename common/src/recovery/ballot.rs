@@ -53,7 +53,8 @@ pub fn max_counter_before_generation(generation: u64) -> u64 {
 pub struct RegistryStart {
     /// Grows by one with each start from the same store. A takeover raises it above all known
     /// counters.
-    pub counter: u64,
+    #[serde(rename = "counter")]
+    pub start_number: u64,
     /// Distinguishes starts that have the same counter because their store was copied.
     pub id: StartId,
 }
@@ -82,6 +83,6 @@ pub struct Ballot {
 
 impl fmt::Display for Ballot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.start.counter, self.attempt)
+        write!(f, "{}.{}", self.start.start_number, self.attempt)
     }
 }

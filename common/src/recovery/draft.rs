@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{
-    Ballot, RecoveryAssessment, RecoveryObstacle, SignedStatement, StatementError, ValidatorSets,
-    assess_statements, assess_statements_forced, min_survivors,
+    Ballot, RecoveryAssessment, RecoveryObstacle, SealStatementError, SignedSealStatement,
+    ValidatorSets, assess_statements, assess_statements_forced, min_survivors,
 };
 use crate::{
     crypto::{KeyPair, PublicKey, Signature, domain, sign_bytes},
@@ -26,15 +26,19 @@ use crate::{
 #[derive(
     Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize, ToSchema,
 )]
-pub struct Handover {
+#[schema(as = Handover)]
+pub struct EpochHandover {
     /// The ballot under which the draft was made. The record may be signed under a later one.
     pub ballot: Ballot,
     /// The statements on which the draft is based.
-    pub statements: Vec<SignedStatement>,
+    #[serde(rename = "statements")]
+    pub seal_statements: Vec<SignedSealStatement>,
     /// Hash of the block at the base height.
-    pub base: Hash,
+    #[serde(rename = "base")]
+    pub base_block_hash: Hash,
     /// Whether the base block was only locked before, and becomes final through this record.
-    pub adopted: bool,
+    #[serde(rename = "adopted")]
+    pub is_base_adopted: bool,
 }
 
 /// Returns an upper bound on the longest message that the authority signs in a recovery of `n`
@@ -53,7 +57,8 @@ pub fn max_recovery_message_bytes(n: usize) -> usize {
 #[derive(
     Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize, ToSchema,
 )]
-pub struct Acknowledgement {
+#[schema(as = Acknowledgement)]
+pub struct DraftAcknowledgement {
     /// The key of the node that staged the draft.
     pub member: PublicKey,
     /// The ballot of the directive that the node followed.
@@ -62,7 +67,7 @@ pub struct Acknowledgement {
     pub signature: Signature,
 }
 
-impl Acknowledgement {
+impl DraftAcknowledgement {
     fn signed_bytes(chain: &ChainRef, ballot: &Ballot, draft: &Hash) -> Vec<u8> {
         sign_bytes(domain::ACKNOWLEDGEMENT, &(chain, ballot, draft))
     }
@@ -85,13 +90,13 @@ impl Acknowledgement {
 
 /// Why a draft or a record is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum DraftError {
+pub enum RecoveryDraftError {
     /// The record is not a recovery record.
     #[error("not a recovery record: no handover")]
     NoHandover,
     /// A statement in the draft is invalid.
     #[error("invalid statement: {0}")]
-    Statement(#[from] StatementError),
+    Statement(#[from] SealStatementError),
     /// The statements do not permit a recovery.
     #[error("{0}")]
     Obstacle(#[from] RecoveryObstacle),
@@ -106,7 +111,7 @@ pub enum DraftError {
     Acknowledgements(#[from] AcknowledgementFault),
 }
 
-impl DraftError {
+impl RecoveryDraftError {
     /// Returns a stable name, for programs and logs.
     pub fn code(&self) -> &'static str {
         match self {
@@ -123,7 +128,7 @@ impl DraftError {
     pub(super) fn accuses_authority(&self) -> bool {
         match self {
             // The record may be valid, and refer to an epoch that this node does not know.
-            Self::Statement(StatementError::UnknownEpoch(_))
+            Self::Statement(SealStatementError::UnknownEpoch(_))
             | Self::Obstacle(RecoveryObstacle::UnknownEpoch(_)) => false,
             _ => true,
         }
@@ -141,26 +146,26 @@ pub enum AcknowledgementFault {
     Signature(PublicKey),
     /// Too few validators of the governing epoch staged the draft; see
     /// [`check_governing_acknowledgements`].
-    #[error("staged by {have} validators of the adopted block ({needed} required)")]
+    #[error("staged by {acknowledged} validators of the adopted block ({required} required)")]
     TooFewOfGoverningSet {
         /// Validators of that epoch that have staged the draft.
-        have: usize,
+        acknowledged: usize,
         /// How many of them are required.
-        needed: usize,
+        required: usize,
     },
     /// Too few nodes have staged the draft.
     #[error(
-        "staged by {of_new} of the new set ({enough_new} required) and {of_old} of the old set ({enough_old} required)"
+        "staged by {acknowledged_in_new_set} of the new set ({required_in_new_set} required) and {acknowledged_in_old_set} of the old set ({required_in_old_set} required)"
     )]
     TooFew {
         /// Members of the new set that have staged the draft.
-        of_new: usize,
+        acknowledged_in_new_set: usize,
         /// How many members of the new set are required.
-        enough_new: usize,
+        required_in_new_set: usize,
         /// Members of the old set that have staged the draft.
-        of_old: usize,
+        acknowledged_in_old_set: usize,
         /// How many members of the old set are required.
-        enough_old: usize,
+        required_in_old_set: usize,
     },
 }
 
@@ -179,16 +184,19 @@ pub fn check_draft(
     chain: &ChainRef,
     draft: &EpochRecord,
     sets: &ValidatorSets,
-) -> Result<RecoveryAssessment, DraftError> {
-    use DraftError::Contradiction;
+) -> Result<RecoveryAssessment, RecoveryDraftError> {
+    use RecoveryDraftError::Contradiction;
 
-    let handover = draft.handover.as_deref().ok_or(DraftError::NoHandover)?;
+    let handover = draft
+        .handover
+        .as_deref()
+        .ok_or(RecoveryDraftError::NoHandover)?;
     let is_recovery = matches!(draft.kind, RecordKind::Recovery | RecordKind::Forced);
     if !is_recovery || draft.expiry_height.is_some() {
-        return Err(DraftError::NoHandover);
+        return Err(RecoveryDraftError::NoHandover);
     }
 
-    for signed in &handover.statements {
+    for signed in &handover.seal_statements {
         signed.check(chain, sets)?;
         if signed.statement.ballot > handover.ballot {
             return Err(Contradiction(
@@ -199,7 +207,7 @@ pub fn check_draft(
 
     // Repeat the registry's assessment of the statements, and compare the draft with the result.
     let statements: Vec<_> = handover
-        .statements
+        .seal_statements
         .iter()
         .map(|signed| &signed.statement)
         .collect();
@@ -213,12 +221,14 @@ pub fn check_draft(
     let old_set = sets
         .get(&old_epoch)
         .ok_or(RecoveryObstacle::UnknownEpoch(old_epoch))?;
-    if draft.succeeds != old_set.record_hash() || draft.number <= old_epoch {
+    if draft.predecessor_hash != old_set.record_hash() || draft.number <= old_epoch {
         return Err(Contradiction("it does not succeed the epoch that was lost"));
     }
 
-    let draft_base = (draft.base_height, handover.base);
-    if draft_base != assessment.base() || handover.adopted != assessment.adopted_lock.is_some() {
+    let draft_base = (draft.base_height, handover.base_block_hash);
+    if draft_base != assessment.base()
+        || handover.is_base_adopted != assessment.adopted_lock.is_some()
+    {
         return Err(Contradiction("its base does not match its statements"));
     }
 
@@ -238,7 +248,7 @@ pub fn check_draft(
     let has_sealed = |key: &PublicKey| {
         statements
             .iter()
-            .any(|statement| statement.sealed >= old_epoch && statement.author == *key)
+            .any(|statement| statement.sealed_epoch >= old_epoch && statement.author == *key)
     };
     let keeps_unsealed_member = new_keys
         .iter()
@@ -265,12 +275,12 @@ pub fn check_acknowledgements(
     chain: &ChainRef,
     signed: &SignedRecord,
     old_set: &ValidatorSet,
-) -> Result<(), DraftError> {
+) -> Result<(), RecoveryDraftError> {
     let handover = signed
         .record
         .handover
         .as_deref()
-        .ok_or(DraftError::NoHandover)?;
+        .ok_or(RecoveryDraftError::NoHandover)?;
     let new_set = ValidatorSet::new(chain, &signed.record, old_set.rule());
     let draft_hash = new_set.record_hash();
 
@@ -300,10 +310,10 @@ pub fn check_acknowledgements(
     };
     if new_signers < new_set.quorum() || old_signers < required_old_signers {
         return Err(AcknowledgementFault::TooFew {
-            of_new: new_signers,
-            enough_new: new_set.quorum(),
-            of_old: old_signers,
-            enough_old: required_old_signers,
+            acknowledged_in_new_set: new_signers,
+            required_in_new_set: new_set.quorum(),
+            acknowledged_in_old_set: old_signers,
+            required_in_old_set: required_old_signers,
         }
         .into());
     }
@@ -318,19 +328,21 @@ pub fn voters_of_adopted_block<'a>(
     record: &EpochRecord,
 ) -> Option<&'a ValidatorSet> {
     let handover = record.handover.as_deref()?;
-    if !handover.adopted {
+    if !handover.is_base_adopted {
         return None;
     }
 
     let lock = handover
-        .statements
+        .seal_statements
         .iter()
         .filter_map(|signed| signed.statement.lock.as_ref())
-        .find(|lock| lock.block() == handover.base && lock.carries.is_some())?;
+        .find(|lock| {
+            lock.block() == handover.base_block_hash && lock.carried_record_epoch.is_some()
+        })?;
 
     // The statements may not have been checked yet, so the lock must prove its epoch here.
-    let set = sets.get(&lock.proof.epoch)?;
-    lock.proof.verify(chain, set).is_ok().then_some(set)
+    let set = sets.get(&lock.proof_of_lock.epoch)?;
+    lock.proof_of_lock.verify(chain, set).is_ok().then_some(set)
 }
 
 /// Returns how many members of `set` have acknowledged a record. Only the first acknowledgement of
@@ -365,7 +377,7 @@ pub fn check_governing_acknowledgements(
     chain: &ChainRef,
     signed: &SignedRecord,
     governing: &ValidatorSet,
-) -> Result<(), DraftError> {
+) -> Result<(), RecoveryDraftError> {
     if signed.record.kind != RecordKind::Recovery || governing.fault_model() == FaultModel::Crash {
         return Ok(());
     }
@@ -373,7 +385,11 @@ pub fn check_governing_acknowledgements(
     let have = count_acknowledgements(chain, signed, governing);
     let needed = min_survivors(governing);
     if have < needed {
-        return Err(AcknowledgementFault::TooFewOfGoverningSet { have, needed }.into());
+        return Err(AcknowledgementFault::TooFewOfGoverningSet {
+            acknowledged: have,
+            required: needed,
+        }
+        .into());
     }
     Ok(())
 }

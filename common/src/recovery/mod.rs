@@ -3,14 +3,14 @@
 //! The registry leads a recovery, and numbers each attempt with a [`Ballot`]. The steps are:
 //!
 //! 1. The surviving validators *seal*: they durably promise not to vote again in the epoch. Each
-//!    then signs a [`Statement`] of its last block and its lock. A node refuses to seal while the
-//!    chain may be alive ([`Veto`]), and obeys no outdated registry or ballot ([`Promises`]).
+//!    then signs a [`SealStatement`] of its last block and its lock. A node refuses to seal while the
+//!    chain may be alive ([`SealVetoReason`]), and obeys no outdated registry or ballot ([`RegistryPromises`]).
 //! 2. The statements determine the *base*, the last block of the old epoch
 //!    ([`RecoveryAssessment`]). The base is the highest final block that they report, or a locked
 //!    block directly above that. The recovery *adopts* such a locked block, which makes it final.
 //! 3. The registry writes a *draft*: an unsigned epoch record with the new validators, the
-//!    statements and the base ([`Handover`]). Nodes *stage* the draft, that is, store it durably,
-//!    and each answers with an [`Acknowledgement`].
+//!    statements and the base ([`EpochHandover`]). Nodes *stage* the draft, that is, store it durably,
+//!    and each answers with an [`DraftAcknowledgement`].
 //! 4. The registry signs the draft, and each node checks the record against its own chain
 //!    ([`validate_record`]).
 //!
@@ -40,18 +40,20 @@ pub use assessment::{
 };
 pub use ballot::{Ballot, MAX_COUNTER_STEP, RegistryStart, StartId, max_counter_before_generation};
 pub use draft::{
-    Acknowledgement, AcknowledgementFault, DraftError, Handover, check_acknowledgements,
-    check_draft, check_governing_acknowledgements, count_acknowledgements, is_staged_draft_binding,
-    max_recovery_message_bytes, voters_of_adopted_block,
+    AcknowledgementFault, DraftAcknowledgement, EpochHandover, RecoveryDraftError,
+    check_acknowledgements, check_draft, check_governing_acknowledgements, count_acknowledgements,
+    is_staged_draft_binding, max_recovery_message_bytes, voters_of_adopted_block,
 };
-pub use promises::{PromiseRefusal, Promises};
+pub use promises::{PromiseRefusal, RegistryPromises};
 pub use restart::{
-    RESTART_EPOCH_STEP, RestartFault, check_restart, find_reused_validator, restart_record,
+    ChainRestartFault, RESTART_EPOCH_STEP, check_restart, find_reused_validator, restart_record,
 };
-pub use statement::{SealNote, SignedStatement, StatedLock, Statement, StatementError};
+pub use statement::{
+    SealStatement, SealStatementError, SignedSealNote, SignedSealStatement, StatedLock,
+};
 pub use validation::{
-    BlockFault, ChainView, CheckDraft, Conflict, ExecuteAdopted, ExecutedAdoptedBlock,
-    InvalidRecord, MalformedRecord, RecordRejection, RecordValidationError, ValidatedRecord,
-    proves_epoch_ended, validate_draft, validate_record,
+    AdoptedBlockExecution, AdoptedBlockFault, ChainView, DraftSignatureChecks,
+    ExecutedAdoptedBlock, InvalidRecord, MalformedRecord, RecordBaseConflict, RecordRejection,
+    RecordValidationError, ValidatedRecord, proves_epoch_ended, validate_draft, validate_record,
 };
-pub use veto::{Veto, VetoInputs, veto};
+pub use veto::{SealVetoInputs, SealVetoReason, veto};

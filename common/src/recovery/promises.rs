@@ -12,7 +12,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use super::{Ballot, MAX_COUNTER_STEP, RegistryStart, max_counter_before_generation};
 use crate::{
     ids::Epoch,
-    mandate::{Mandate, UnanchoredAppointment, read_tail, write_tail},
+    mandate::{AuthorityMandate, UnanchoredAppointment, read_tail, write_tail},
     membership::ValidatorSet,
     mutant,
 };
@@ -27,7 +27,7 @@ pub enum PromiseRefusal {
     #[error(
         "this node has seen registry start {} ({}), which this registry's store does not know: the store is older, or a \
          different one; a takeover is an operator's decision",
-        .0.counter, .0.id
+        .0.start_number, .0.id
     )]
     OtherStore(RegistryStart),
     /// The offline keys have not appointed the authority of a registry that wants to take over.
@@ -40,20 +40,22 @@ pub enum PromiseRefusal {
     #[error("ballot {0} is not from the registry start that this node last saw")]
     OtherStart(Ballot),
     /// The node has answered a higher ballot.
-    #[error("ballot {ballot} is below {promised}, which this node has answered")]
+    #[error("ballot {ballot} is below {promised_ballot}, which this node has answered")]
     BallotTooLow {
         /// The ballot of the directive.
         ballot: Ballot,
         /// The highest ballot that the node answered.
-        promised: Ballot,
+        promised_ballot: Ballot,
     },
     /// The number of the start or of the attempt is higher than an honest registry ever goes.
-    #[error("its number {number} is more than {MAX_COUNTER_STEP} above the last one, {last}")]
+    #[error(
+        "its number {refused_number} is more than {MAX_COUNTER_STEP} above the last one, {last_known_number}"
+    )]
     NumberTooHigh {
         /// Number of the start or of the attempt.
-        number: u64,
+        refused_number: u64,
         /// The last number that the node knows.
-        last: u64,
+        last_known_number: u64,
     },
 }
 
@@ -74,27 +76,30 @@ impl PromiseRefusal {
 /// Checks that a counter is at most [`MAX_COUNTER_STEP`] above its last known value.
 fn check_counter_step(number: u64, last: u64) -> Result<(), PromiseRefusal> {
     if number.saturating_sub(last) > MAX_COUNTER_STEP && !mutant!(NumbersJump) {
-        return Err(PromiseRefusal::NumberTooHigh { number, last });
+        return Err(PromiseRefusal::NumberTooHigh {
+            refused_number: number,
+            last_known_number: last,
+        });
     }
     Ok(())
 }
 
 /// The registry start and the ballot that a node has promised to obey.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct Promises {
+pub struct RegistryPromises {
     /// The latest registry start that the node has accepted.
     pub accepted_start: Option<RegistryStart>,
     /// Generation of the authority under which the node accepted that start.
-    pub generation: u64,
+    pub authority_generation: u64,
     /// The highest ballot that the node has answered.
     pub promised_ballot: Option<Ballot>,
     /// Set while these promises rest on an appointment that may lapse. Holds that appointment, and
     /// the earlier values of `accepted_start` and `generation`, which are restored if it lapses.
     #[borsh(serialize_with = "write_tail", deserialize_with = "read_tail")]
-    pub provisional: Option<(UnanchoredAppointment, (Option<RegistryStart>, u64))>,
+    pub provisional_appointment: Option<(UnanchoredAppointment, (Option<RegistryStart>, u64))>,
 }
 
-impl Promises {
+impl RegistryPromises {
     /// Returns the promises after accepting a registry, on a chain whose authority never changes.
     /// `starts` lists all starts in the registry's store, with the current one last.
     ///
@@ -105,7 +110,7 @@ impl Promises {
         starts: &[RegistryStart],
         take_over: bool,
     ) -> Result<Self, PromiseRefusal> {
-        let last_counter = self.accepted_start.map_or(0, |start| start.counter);
+        let last_counter = self.accepted_start.map_or(0, |start| start.start_number);
         self.accept_current_start(last_counter, starts, take_over)
     }
 
@@ -113,19 +118,20 @@ impl Promises {
     /// [has lapsed](UnanchoredAppointment::has_lapsed). Seals and staged drafts never lapse.
     #[must_use]
     pub fn still_binding(self, validators: &ValidatorSet, certified_epoch: Option<Epoch>) -> Self {
-        let Some((appointment, (earlier_start, earlier_generation))) = self.provisional else {
+        let Some((appointment, (earlier_start, earlier_generation))) = self.provisional_appointment
+        else {
             return self;
         };
 
         if appointment.has_lapsed(validators, certified_epoch) {
             Self {
                 accepted_start: earlier_start,
-                generation: earlier_generation,
+                authority_generation: earlier_generation,
                 ..Self::default()
             }
         } else if appointment.is_anchored(validators) {
             Self {
-                provisional: None,
+                provisional_appointment: None,
                 ..self
             }
         } else {
@@ -140,7 +146,7 @@ impl Promises {
     /// When the node must refuse the registry.
     pub fn accept_registry_with_offline_keys(
         self,
-        mandate: Mandate,
+        mandate: AuthorityMandate,
         starts: &[RegistryStart],
         take_over: bool,
     ) -> Result<Self, PromiseRefusal> {
@@ -148,9 +154,9 @@ impl Promises {
             .accepted_start
             .is_none_or(|start| starts.contains(&start));
         let replaces_store = take_over && !is_same_store;
-        let is_newly_appointed = mandate.generation > self.generation;
+        let is_newly_appointed = mandate.authority_generation > self.authority_generation;
         if replaces_store && !is_newly_appointed && !mutant!(TakeOverUnappointed) {
-            return Err(PromiseRefusal::NotAppointed(self.generation));
+            return Err(PromiseRefusal::NotAppointed(self.authority_generation));
         }
 
         self.accept_registry_under_mandate(mandate, starts, take_over)
@@ -163,13 +169,13 @@ impl Promises {
     /// When the node must refuse the registry.
     pub fn accept_registry_under_mandate(
         self,
-        mandate: Mandate,
+        mandate: AuthorityMandate,
         starts: &[RegistryStart],
         take_over: bool,
     ) -> Result<Self, PromiseRefusal> {
         // The generation limits the start counter. If the last accepted start did, a thief of the
         // key could raise the counter on some nodes, step by step, until no value suits all nodes.
-        let generation = mandate.generation;
+        let generation = mandate.authority_generation;
         let accepted = if mutant!(StartsRatchet) {
             self.accept_registry(starts, take_over)?
         } else {
@@ -178,17 +184,17 @@ impl Promises {
 
         // If the appointment lapses, the node returns to its last promises that were not
         // provisional themselves.
-        let fallback = match self.provisional {
+        let fallback = match self.provisional_appointment {
             Some((_, earlier_fallback)) => earlier_fallback,
-            None => (self.accepted_start, self.generation),
+            None => (self.accepted_start, self.authority_generation),
         };
         let provisional = mandate
             .unanchored
             .map(|appointment| (appointment, fallback));
 
         Ok(Self {
-            generation,
-            provisional,
+            authority_generation: generation,
+            provisional_appointment: provisional,
             ..accepted
         })
     }
@@ -204,7 +210,7 @@ impl Promises {
         let Some(current_start) = starts.last() else {
             return Err(PromiseRefusal::NoStart);
         };
-        check_counter_step(current_start.counter, base_counter)?;
+        check_counter_step(current_start.start_number, base_counter)?;
 
         // A store that lacks the start which this node last accepted is an old copy, or another
         // store altogether. Only a takeover lets such a store replace the previous one.
@@ -242,7 +248,7 @@ impl Promises {
         {
             return Err(PromiseRefusal::BallotTooLow {
                 ballot: *ballot,
-                promised,
+                promised_ballot: promised,
             });
         }
         Ok(())
@@ -268,14 +274,14 @@ mod tests {
 
     fn start(counter: u64, id: u8) -> RegistryStart {
         RegistryStart {
-            counter,
+            start_number: counter,
             id: StartId([id; 16]),
         }
     }
 
-    fn mandate(generation: u64) -> Mandate {
-        Mandate {
-            generation,
+    fn mandate(generation: u64) -> AuthorityMandate {
+        AuthorityMandate {
+            authority_generation: generation,
             unanchored: None,
         }
     }
@@ -289,8 +295,8 @@ mod tests {
         let (a, b, c) = (start(1, 1), start(2, 2), start(3, 3));
         // A copy of the store from before b, started more often than the original.
         let copy = [a, start(2, 7), start(3, 8), start(9, 9)];
-        let none = Promises::default();
-        let met = |promises: Promises, starts: &[RegistryStart], take_over| {
+        let none = RegistryPromises::default();
+        let met = |promises: RegistryPromises, starts: &[RegistryStart], take_over| {
             promises
                 .accept_registry(starts, take_over)
                 .map(|p| p.accepted_start)
@@ -317,9 +323,11 @@ mod tests {
     #[test]
     fn a_ballot_below_the_promised_one_or_of_another_registry_start_is_refused() {
         let (a, b) = (start(1, 1), start(2, 2));
-        let met_a = Promises::default().accept_registry(&[a], false).unwrap();
+        let met_a = RegistryPromises::default()
+            .accept_registry(&[a], false)
+            .unwrap();
         assert!(
-            Promises::default().check(&ballot(a, 1)).is_err(),
+            RegistryPromises::default().check(&ballot(a, 1)).is_err(),
             "nobody was met"
         );
         assert!(met_a.check(&ballot(b, 1)).is_err(), "of another start");
@@ -350,7 +358,7 @@ mod tests {
     #[test]
     fn a_new_authority_generation_can_take_over_after_a_thief_used_the_highest_counter() {
         let [highest, above] = [0, 1].map(|more| start(MAX_COUNTER_STEP + more, 7));
-        let robbed = Promises::default()
+        let robbed = RegistryPromises::default()
             .accept_registry_with_offline_keys(mandate(0), &[highest], false)
             .unwrap();
         let refusal = |starts: &[RegistryStart]| {
@@ -361,18 +369,23 @@ mod tests {
         };
         assert_eq!(refusal(&[highest, above]), "number_jump");
         assert_eq!(refusal(&[start(1, 1)]), "not_appointed");
-        for node in [robbed, Promises::default()] {
+        for node in [robbed, RegistryPromises::default()] {
             let met = node
                 .accept_registry_with_offline_keys(mandate(1), &[above], true)
                 .unwrap();
-            assert_eq!((met.accepted_start, met.generation), (Some(above), 1));
+            assert_eq!(
+                (met.accepted_start, met.authority_generation),
+                (Some(above), 1)
+            );
         }
     }
 
     #[test]
     fn a_start_counter_or_attempt_number_that_jumps_too_far_is_refused() {
         let (a, far) = (start(5, 1), start(5 + MAX_COUNTER_STEP, 2));
-        let met = Promises::default().accept_registry(&[a], false).unwrap();
+        let met = RegistryPromises::default()
+            .accept_registry(&[a], false)
+            .unwrap();
         assert_eq!(
             met.accept_registry(&[a, far], false)
                 .map(|p| p.accepted_start),

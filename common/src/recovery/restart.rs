@@ -18,9 +18,9 @@
 //!    takes effect by an operator's command, or on a node that fetches the blocks of the new epoch
 //!    and has decided none by votes.
 
-use super::{Ballot, Handover, RegistryStart, StartId, ValidatorSets};
+use super::{Ballot, EpochHandover, RegistryStart, StartId, ValidatorSets};
 use crate::{
-    authority::{Authorities, Decision},
+    authority::{ApprovableDecision, GenesisAuthorities},
     ids::{ChainRef, Epoch, Hash, Height, NodeId},
     membership::{EpochRecord, MAX_EPOCH_STEP, Member, RecordKind, SignedRecord, ValidatorSet},
     owners::OwnerFault,
@@ -35,7 +35,7 @@ pub const RESTART_EPOCH_STEP: u64 = MAX_EPOCH_STEP / 16;
 
 /// Why the record of a restart is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RestartFault {
+pub enum ChainRestartFault {
     /// The handover has statements or adopts a block, although it may only name the base.
     #[error("a restart may hand over only its base block")]
     Handover,
@@ -61,7 +61,7 @@ pub enum RestartFault {
     SignedByAuthorityOnly,
 }
 
-impl RestartFault {
+impl ChainRestartFault {
     /// Returns a stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {
@@ -84,22 +84,22 @@ pub fn restart_record(
 ) -> EpochRecord {
     // A handover needs a ballot, but no registry takes part in a restart. So the ballot is zero.
     let start = RegistryStart {
-        counter: 0,
+        start_number: 0,
         id: StartId([0; 16]),
     };
 
     EpochRecord {
         number: Epoch(predecessor.epoch().0 + RESTART_EPOCH_STEP),
         kind: RecordKind::Restart,
-        succeeds: predecessor.record_hash(),
+        predecessor_hash: predecessor.record_hash(),
         members,
         base_height,
         expiry_height: None,
-        handover: Some(Box::new(Handover {
+        handover: Some(Box::new(EpochHandover {
             ballot: Ballot { start, attempt: 0 },
-            statements: Vec::new(),
-            base,
-            adopted: false,
+            seal_statements: Vec::new(),
+            base_block_hash: base,
+            is_base_adopted: false,
         })),
         ownership: None,
     }
@@ -112,18 +112,23 @@ pub fn restart_record(
 /// The first fault found.
 pub fn check_restart(
     chain: &ChainRef,
-    authorities: &Authorities,
+    authorities: &GenesisAuthorities,
     signed: &SignedRecord,
-) -> Result<(), RestartFault> {
+) -> Result<(), ChainRestartFault> {
     let record = &signed.record;
-    let names_only_base = |handover: &Handover| handover.statements.is_empty() && !handover.adopted;
+    let names_only_base =
+        |handover: &EpochHandover| handover.seal_statements.is_empty() && !handover.is_base_adopted;
     if !record.handover.as_deref().is_some_and(names_only_base) {
-        return Err(RestartFault::Handover);
+        return Err(ChainRestartFault::Handover);
     }
 
     let hash = record.hash(chain);
-    match authorities.offline_keys_approve(chain, &Decision::Record { hash }, &signed.approvals) {
-        Some(false) => Err(RestartFault::NotApproved),
+    match authorities.offline_keys_approve(
+        chain,
+        &ApprovableDecision::Record { hash },
+        &signed.approvals,
+    ) {
+        Some(false) => Err(ChainRestartFault::NotApproved),
         None | Some(true) => Ok(()),
     }
 }

@@ -24,7 +24,7 @@ const APPROVAL: Approval = Approval {
 const HASH: Hash = Hash([0xff; 32]);
 const BALLOT: Ballot = Ballot {
     start: RegistryStart {
-        counter: u64::MAX,
+        start_number: u64::MAX,
         id: StartId([0xff; 16]),
     },
     attempt: u64::MAX,
@@ -47,13 +47,13 @@ fn vote(block: Option<Hash>) -> SignedVote {
 
 /// Returns the longest statement of one of `n` validators: all of them signed the last block and the lock, and the
 /// author saw a vote of each.
-fn statement(n: usize, seen: Option<Hash>) -> SignedStatement {
+fn statement(n: usize, seen: Option<Hash>) -> SignedSealStatement {
     let (epoch, height, round) = (Epoch(MAX_HEIGHT), Height(MAX_HEIGHT), Round(MAX_ROUND));
     let signatures = vec![(KEY, SIGNATURE); n];
-    let statement = Statement {
+    let statement = SealStatement {
         author: KEY,
         volume: VolumeId([0xff; 16]),
-        sealed: epoch,
+        sealed_epoch: epoch,
         ballot: BALLOT,
         head: height,
         head_hash: HASH,
@@ -64,21 +64,21 @@ fn statement(n: usize, seen: Option<Hash>) -> SignedStatement {
             block: HASH,
             signatures: signatures.clone(),
         }),
-        governing: epoch,
+        governing_epoch: epoch,
         lock: Some(StatedLock {
-            proof: PolkaCertificate {
+            proof_of_lock: PolkaCertificate {
                 epoch,
                 height,
                 round,
                 block: HASH,
                 signatures,
             },
-            carries: Some(epoch),
+            carried_record_epoch: Some(epoch),
         }),
         last_vote: Some(vote(seen)),
-        seen: vec![vote(seen); n - 1],
+        highest_peer_votes: vec![vote(seen); n - 1],
     };
-    SignedStatement {
+    SignedSealStatement {
         statement,
         signature: SIGNATURE,
         seal_signature: SIGNATURE,
@@ -95,15 +95,15 @@ fn draft(n: usize, statements: usize, seen: Option<Hash>) -> EpochRecord {
     EpochRecord {
         number: Epoch(MAX_HEIGHT),
         kind: RecordKind::Recovery,
-        succeeds: HASH,
+        predecessor_hash: HASH,
         members: vec![member; n],
         base_height: Height(MAX_HEIGHT),
         expiry_height: None,
-        handover: Some(Box::new(Handover {
+        handover: Some(Box::new(EpochHandover {
             ballot: BALLOT,
-            statements: vec![statement(n, seen); statements],
-            base: HASH,
-            adopted: true,
+            seal_statements: vec![statement(n, seen); statements],
+            base_block_hash: HASH,
+            is_base_adopted: true,
         })),
         ownership: None,
     }
@@ -136,7 +136,7 @@ fn the_largest_draft_yields_a_record_and_a_control_answer_within_their_size_limi
             let fits = |statements: &usize| draft(n, *statements, seen).size() <= MAX_DRAFT_BYTES;
             let statements = (1..=n).take_while(fits).count();
             let draft = draft(n, statements, seen);
-            let acknowledgement = Acknowledgement {
+            let acknowledgement = DraftAcknowledgement {
                 member: KEY,
                 ballot: BALLOT,
                 signature: SIGNATURE,
@@ -161,22 +161,22 @@ fn the_largest_draft_yields_a_record_and_a_control_answer_within_their_size_limi
             planned.approvals = vec![APPROVAL; 2 * n + MAX_OFFLINE_KEYS];
             let answer = ControlAnswer {
                 node_id: NodeId::numbered(u64::MAX),
-                number: u64::MAX,
+                directive_number: u64::MAX,
                 refusal: Some(Notice::new("c", "x".repeat(1 << 10))),
                 recovery: Some(Box::new(RecoveryAnswer {
-                    generation: u64::MAX,
+                    authority_generation: u64::MAX,
                     newest_registry_start: Some(BALLOT.start),
-                    promised: Some(BALLOT),
-                    sealed: Some(Epoch(MAX_HEIGHT)),
+                    promised_ballot: Some(BALLOT),
+                    sealed_epoch: Some(Epoch(MAX_HEIGHT)),
                     staged: Some(StagedDraft {
                         ballot: BALLOT,
                         draft: Box::new(draft),
                     }),
                     record: Some(Box::new(record)),
                     // An answer about an epoch holds nothing else.
-                    successor: None,
+                    successor_record: None,
                     seal_preview: None,
-                    locked: Some(Box::new(planned)),
+                    record_in_locked_block: Some(Box::new(planned)),
                     statement: Some(Box::new(statement(n, seen))),
                     acknowledgement: Some(acknowledgement),
                 })),
@@ -191,7 +191,7 @@ fn the_largest_draft_yields_a_record_and_a_control_answer_within_their_size_limi
 fn the_size_estimate_of_a_recovery_directive_is_a_close_upper_bound() {
     use crate::registry_api::{Directive, SignedDirective};
     for n in [1, 4, 7, 21, 52] {
-        let acknowledgement = Acknowledgement {
+        let acknowledgement = DraftAcknowledgement {
             member: KEY,
             ballot: BALLOT,
             signature: SIGNATURE,

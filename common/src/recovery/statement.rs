@@ -24,21 +24,23 @@ use crate::{
 )]
 pub struct StatedLock {
     /// A quorum's prevotes for the block; includes its height, epoch and round.
-    pub proof: PolkaCertificate,
+    #[serde(rename = "proof")]
+    pub proof_of_lock: PolkaCertificate,
     /// Number of the planned record that the block carries, if any. The proof does not cover this
     /// number, so a node that stages the block compares it with the block.
-    pub carries: Option<Epoch>,
+    #[serde(rename = "carries")]
+    pub carried_record_epoch: Option<Epoch>,
 }
 
 impl StatedLock {
     /// Returns the round of the lock.
     pub fn round(&self) -> Round {
-        self.proof.round
+        self.proof_of_lock.round
     }
 
     /// Returns the hash of the block.
     pub fn block(&self) -> Hash {
-        self.proof.block
+        self.proof_of_lock.block
     }
 }
 
@@ -47,13 +49,15 @@ impl StatedLock {
 #[derive(
     Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize, ToSchema,
 )]
-pub struct Statement {
+#[schema(as = Statement)]
+pub struct SealStatement {
     /// Author of the statement.
     pub author: PublicKey,
     /// ID of the author's data directory.
     pub volume: VolumeId,
     /// The author no longer votes in this epoch or in any earlier one.
-    pub sealed: Epoch,
+    #[serde(rename = "sealed")]
+    pub sealed_epoch: Epoch,
     /// The ballot that the author answers.
     pub ballot: Ballot,
     /// Height of the author's last block.
@@ -64,26 +68,29 @@ pub struct Statement {
     /// block final.
     pub certificate: Option<CommitCertificate>,
     /// The epoch that votes on the height above the head, according to the author's chain.
-    pub governing: Epoch,
+    #[serde(rename = "governing")]
+    pub governing_epoch: Epoch,
     /// The author's lock at the height above its head.
     pub lock: Option<StatedLock>,
     /// The last vote that the author signed, if its log still contains one.
     pub last_vote: Option<SignedVote>,
     /// The highest vote that the author has seen from each other validator. These votes expose a
     /// validator whose disk was rolled back.
-    pub seen: Vec<SignedVote>,
+    #[serde(rename = "seen")]
+    pub highest_peer_votes: Vec<SignedVote>,
 }
 
 /// A statement with its author's signature.
 #[derive(
     Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize, ToSchema,
 )]
-pub struct SignedStatement {
+#[schema(as = SignedStatement)]
+pub struct SignedSealStatement {
     /// The signed statement.
-    pub statement: Statement,
+    pub statement: SealStatement,
     /// The author's signature.
     pub signature: Signature,
-    /// The author's signature over its seal alone: see [`SealNote`].
+    /// The author's signature over its seal alone: see [`SignedSealNote`].
     pub seal_signature: Signature,
 }
 
@@ -92,14 +99,14 @@ pub struct SignedStatement {
 /// After a restart, a validator asks its peers what it has promised. A peer that holds the
 /// validator's statement answers with this note.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct SealNote {
+pub struct SignedSealNote {
     /// The author is sealed in this epoch and all before it.
     pub epoch: Epoch,
     /// The author's signature over chain and epoch.
     pub signature: Signature,
 }
 
-impl SealNote {
+impl SignedSealNote {
     fn signed_bytes(chain: &ChainRef, epoch: Epoch) -> Vec<u8> {
         sign_bytes(domain::SEAL, &(chain, epoch))
     }
@@ -112,7 +119,7 @@ impl SealNote {
 
 /// Why a statement is not accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum StatementError {
+pub enum SealStatementError {
     /// The signature is not the author's.
     #[error("the statement is not signed by {0}")]
     Signature(PublicKey),
@@ -130,16 +137,16 @@ pub enum StatementError {
     Proof(CertificateError),
 }
 
-impl Statement {
+impl SealStatement {
     fn signed_bytes(&self, chain: &ChainRef) -> Vec<u8> {
         sign_bytes(domain::STATEMENT, &(chain, self))
     }
 
     /// Signs the statement with its author's key.
-    pub fn sign(self, chain: &ChainRef, key: &KeyPair) -> SignedStatement {
+    pub fn sign(self, chain: &ChainRef, key: &KeyPair) -> SignedSealStatement {
         let signature = key.sign(&self.signed_bytes(chain));
-        let seal_signature = key.sign(&SealNote::signed_bytes(chain, self.sealed));
-        SignedStatement {
+        let seal_signature = key.sign(&SignedSealNote::signed_bytes(chain, self.sealed_epoch));
+        SignedSealStatement {
             statement: self,
             signature,
             seal_signature,
@@ -151,15 +158,15 @@ impl Statement {
     ///
     /// # Errors
     /// The first fault found.
-    pub fn check(&self, chain: &ChainRef, sets: &ValidatorSets) -> Result<(), StatementError> {
-        use StatementError::{Certificate, Malformed, Proof, UnknownEpoch};
+    pub fn check(&self, chain: &ChainRef, sets: &ValidatorSets) -> Result<(), SealStatementError> {
+        use SealStatementError::{Certificate, Malformed, Proof, UnknownEpoch};
 
-        if self.seen.len() > MAX_MEMBERS {
+        if self.highest_peer_votes.len() > MAX_MEMBERS {
             return Err(Malformed("it lists more votes than there can be members"));
         }
 
         let known_set = |epoch: Epoch| sets.get(&epoch).ok_or(UnknownEpoch(epoch));
-        known_set(self.governing)?;
+        known_set(self.governing_epoch)?;
 
         if let Some(certificate) = &self.certificate {
             if certificate.height != self.head || certificate.block != self.head_hash {
@@ -170,19 +177,19 @@ impl Statement {
         }
 
         if let Some(lock) = &self.lock {
-            if lock.proof.height != self.head.next() {
+            if lock.proof_of_lock.height != self.head.next() {
                 return Err(Malformed("the lock is not for the next height"));
             }
-            let set = known_set(lock.proof.epoch)?;
-            lock.proof.verify(chain, set).map_err(Proof)?;
+            let set = known_set(lock.proof_of_lock.epoch)?;
+            lock.proof_of_lock.verify(chain, set).map_err(Proof)?;
         }
 
         self.check_votes(chain)
     }
 
     /// Checks that the statement lists at most one vote of each validator, all validly signed.
-    fn check_votes(&self, chain: &ChainRef) -> Result<(), StatementError> {
-        use StatementError::Malformed;
+    fn check_votes(&self, chain: &ChainRef) -> Result<(), SealStatementError> {
+        use SealStatementError::Malformed;
 
         let is_by_author = |signed: &SignedVote| signed.vote.validator == self.author;
         if self
@@ -194,13 +201,13 @@ impl Statement {
         }
 
         let mut voters = BTreeSet::new();
-        for signed in &self.seen {
+        for signed in &self.highest_peer_votes {
             if is_by_author(signed) || !voters.insert(signed.vote.validator) {
                 return Err(Malformed("it lists one validator's votes twice"));
             }
         }
 
-        let mut all_votes = self.last_vote.iter().chain(&self.seen);
+        let mut all_votes = self.last_vote.iter().chain(&self.highest_peer_votes);
         if all_votes.any(|vote| !vote.verify(chain)) {
             return Err(Malformed("it lists a vote without a valid signature"));
         }
@@ -208,27 +215,27 @@ impl Statement {
     }
 }
 
-impl SignedStatement {
-    /// Checks the signature and everything that [`Statement::check`] checks.
+impl SignedSealStatement {
+    /// Checks the signature and everything that [`SealStatement::check`] checks.
     ///
     /// # Errors
     /// The first fault found.
-    pub fn check(&self, chain: &ChainRef, sets: &ValidatorSets) -> Result<(), StatementError> {
+    pub fn check(&self, chain: &ChainRef, sets: &ValidatorSets) -> Result<(), SealStatementError> {
         let author = &self.statement.author;
         if !author.verify(&self.statement.signed_bytes(chain), &self.signature) {
-            return Err(StatementError::Signature(*author));
+            return Err(SealStatementError::Signature(*author));
         }
         if !self.seal_note().verify(chain, author) {
-            return Err(StatementError::Signature(*author));
+            return Err(SealStatementError::Signature(*author));
         }
 
         self.statement.check(chain, sets)
     }
 
     /// Returns the author's signed declaration that it is sealed.
-    pub fn seal_note(&self) -> SealNote {
-        SealNote {
-            epoch: self.statement.sealed,
+    pub fn seal_note(&self) -> SignedSealNote {
+        SignedSealNote {
+            epoch: self.statement.sealed_epoch,
             signature: self.seal_signature,
         }
     }

@@ -12,7 +12,7 @@ use crate::{
 
 const CHAIN: ChainRef = ChainRef {
     id: ChainId(7),
-    genesis: Hash([7; 32]),
+    genesis_hash: Hash([7; 32]),
 };
 const A: Hash = Hash([0xa; 32]);
 const B: Hash = Hash([0xb; 32]);
@@ -51,7 +51,7 @@ fn sets(n: u8) -> ValidatorSets {
 
 fn ballot(attempt: u64) -> Ballot {
     let start = RegistryStart {
-        counter: 1,
+        start_number: 1,
         id: StartId([1; 16]),
     };
     Ballot { start, attempt }
@@ -76,14 +76,14 @@ fn lock(epoch: u64, round: u32, block: Hash, voters: &[u8]) -> StatedLock {
         (vote.vote.validator, vote.signature)
     });
     StatedLock {
-        proof: PolkaCertificate {
+        proof_of_lock: PolkaCertificate {
             epoch: Epoch(epoch),
             height: H.next(),
             round: Round(round),
             block,
             signatures: votes.collect(),
         },
-        carries: None,
+        carried_record_epoch: None,
     }
 }
 
@@ -108,24 +108,24 @@ fn commit(voters: &[u8]) -> CommitCertificate {
     }
 }
 
-fn statement(seed: u8, lock: Option<StatedLock>) -> Statement {
-    Statement {
+fn statement(seed: u8, lock: Option<StatedLock>) -> SealStatement {
+    SealStatement {
         author: key(seed).public(),
         volume: VolumeId([seed; 16]),
-        sealed: Epoch(0),
+        sealed_epoch: Epoch(0),
         ballot: ballot(1),
         head: H,
         head_hash: HEAD,
         certificate: Some(commit(&[1, 2, 3])),
-        governing: Epoch(0),
+        governing_epoch: Epoch(0),
         lock,
         last_vote: None,
-        seen: Vec::new(),
+        highest_peer_votes: Vec::new(),
     }
 }
 
 fn judged(
-    statements: &[Statement],
+    statements: &[SealStatement],
     sets: &ValidatorSets,
 ) -> Result<RecoveryAssessment, RecoveryObstacle> {
     assess_statements(&statements.iter().collect::<Vec<_>>(), sets)
@@ -149,7 +149,7 @@ fn required_survivors_match_the_documented_table_for_both_fault_models() {
 fn the_highest_lock_of_the_governing_epoch_is_adopted() {
     let sets = sets(4);
     let nothing = judged(&[statement(1, None), statement(2, None)], &sets).unwrap();
-    assert_eq!((nothing.base(), nothing.margin), ((H, HEAD), 0));
+    assert_eq!((nothing.base(), nothing.tolerated_liars), ((H, HEAD), 0));
     let voters = [1, 2, 3];
     let low = statement(1, Some(lock(0, 0, A, &voters)));
     let high = statement(2, Some(lock(0, 1, B, &voters)));
@@ -157,8 +157,8 @@ fn the_highest_lock_of_the_governing_epoch_is_adopted() {
     let other = statement(3, Some(lock(1, 7, A, &[2, 3, 4])));
     let found = judged(&[low, high, other], &sets).unwrap();
     assert_eq!(found.base(), (H.next(), B));
-    assert_eq!(found.block_holders, [key(2).public()]);
-    assert_eq!((found.survivors.len(), found.margin), (3, 1));
+    assert_eq!(found.adopted_block_holders, [key(2).public()]);
+    assert_eq!((found.survivors.len(), found.tolerated_liars), (3, 1));
 }
 
 #[test]
@@ -167,9 +167,9 @@ fn duplicate_wiped_non_member_and_stale_authors_do_not_count_as_survivors() {
     let too_few = |have| {
         Err(RecoveryObstacle::TooFewSurvivors {
             epoch: Epoch(0),
-            have,
-            needed: 2,
-            n: 4,
+            survivor_count: have,
+            required_survivors: 2,
+            validator_count: 4,
         })
     };
     assert_eq!(judged(&[], &sets), Err(RecoveryObstacle::NoStatements));
@@ -186,12 +186,12 @@ fn duplicate_wiped_non_member_and_stale_authors_do_not_count_as_survivors() {
     );
     // Others saw a precommit of the member that its statement omits.
     let mut witness = statement(1, None);
-    witness.seen = vec![vote(2, 0, 1, VoteKind::Precommit, A)];
+    witness.highest_peer_votes = vec![vote(2, 0, 1, VoteKind::Precommit, A)];
     let mut stale = statement(2, None);
     stale.last_vote = Some(vote(2, 0, 0, VoteKind::Precommit, A));
     let all = [witness.clone(), stale.clone(), statement(3, None)];
     let found = judged(&all, &sets).unwrap();
-    assert_eq!(found.ignored_authors.len(), 1);
+    assert_eq!(found.ignored_statement_authors.len(), 1);
     assert!(!found.survivors.contains(&key(2).public()));
     stale.last_vote = Some(vote(2, 0, 1, VoteKind::Precommit, A));
     assert_eq!(judged(&[witness, stale], &sets).unwrap().survivors.len(), 2);
@@ -202,19 +202,19 @@ fn forgetting_a_vote_of_a_superseded_epoch_does_not_make_a_statement_stale() {
     // Epoch 1 took force by a record with the base H. Member 2 voted above H in epoch 0, which it sealed then; after
     // a restart it knows only of its vote at H.
     let sets = sets(4);
-    let stated = |seed| Statement {
-        governing: Epoch(1),
-        sealed: Epoch(1),
+    let stated = |seed| SealStatement {
+        governing_epoch: Epoch(1),
+        sealed_epoch: Epoch(1),
         ..statement(seed, None)
     };
     let mut at_head = vote(2, 0, 0, VoteKind::Precommit, HEAD);
     at_head.vote.height = H;
     let survivors = |seen: SignedVote, governing| {
         let mut witness = stated(3);
-        witness.seen = vec![seen];
+        witness.highest_peer_votes = vec![seen];
         let mut restarted = stated(2);
         restarted.last_vote = Some(at_head);
-        restarted.governing = governing;
+        restarted.governing_epoch = governing;
         judged(&[witness, restarted], &sets).map(|found| found.survivors.len())
     };
     let (before, since) = (
@@ -224,9 +224,9 @@ fn forgetting_a_vote_of_a_superseded_epoch_does_not_make_a_statement_stale() {
     assert_eq!(survivors(before, Epoch(1)), Ok(2));
     let alone = Err(RecoveryObstacle::TooFewSurvivors {
         epoch: Epoch(1),
-        have: 1,
-        needed: 2,
-        n: 4,
+        survivor_count: 1,
+        required_survivors: 2,
+        validator_count: 4,
     });
     assert_eq!(survivors(since, Epoch(1)), alone, "it forgot a vote");
     // Its chain was rolled back along with its log.
@@ -238,14 +238,14 @@ fn adopting_a_block_with_a_planned_record_needs_survivors_of_the_planned_set_too
     let sets = sets(4);
     let carrying = |seed, sealed| {
         let mut lock = lock(0, 0, A, &[1, 2, 3]);
-        lock.carries = Some(Epoch(1));
+        lock.carried_record_epoch = Some(Epoch(1));
         let mut statement = statement(seed, Some(lock));
-        statement.sealed = Epoch(sealed);
+        statement.sealed_epoch = Epoch(sealed);
         statement
     };
     let found = judged(&[carrying(2, 1), carrying(3, 1)], &sets).unwrap();
     assert_eq!(
-        (found.planned_epoch, found.predecessor_epoch()),
+        (found.carried_record_epoch, found.predecessor_epoch()),
         (Some(Epoch(1)), Epoch(1))
     );
     // Member 1 is not in epoch 1, and a member that sealed only epoch 0 may vote in epoch 1.
@@ -259,7 +259,7 @@ fn adopting_a_block_with_a_planned_record_needs_survivors_of_the_planned_set_too
                 refused,
                 Err(RecoveryObstacle::TooFewSurvivors {
                     epoch: Epoch(1),
-                    have: 1,
+                    survivor_count: 1,
                     ..
                 })
             ),
@@ -291,20 +291,21 @@ fn conflicting_locks_of_one_round_or_conflicting_heads_prevent_a_recovery() {
 #[test]
 fn a_statement_with_an_invalid_signature_epoch_proof_or_vote_is_rejected() {
     let sets = sets(4);
-    let check =
-        |statement: Statement, seed: u8| statement.sign(&CHAIN, &key(seed)).check(&CHAIN, &sets);
+    let check = |statement: SealStatement, seed: u8| {
+        statement.sign(&CHAIN, &key(seed)).check(&CHAIN, &sets)
+    };
     let voters = [1, 2, 3];
     assert_eq!(check(statement(1, Some(lock(0, 0, A, &voters))), 1), Ok(()));
     let author = key(1).public();
     assert_eq!(
         check(statement(1, None), 2),
-        Err(StatementError::Signature(author))
+        Err(SealStatementError::Signature(author))
     );
     let mut unknown = statement(1, None);
-    unknown.governing = Epoch(9);
+    unknown.governing_epoch = Epoch(9);
     assert_eq!(
         check(unknown, 1),
-        Err(StatementError::UnknownEpoch(Epoch(9)))
+        Err(SealStatementError::UnknownEpoch(Epoch(9)))
     );
     let no_quorum = CertificateError::NoQuorum {
         found: 2,
@@ -314,10 +315,13 @@ fn a_statement_with_an_invalid_signature_epoch_proof_or_vote_is_rejected() {
     early.certificate = Some(commit(&[1, 2]));
     assert_eq!(
         check(early, 1),
-        Err(StatementError::Certificate(no_quorum.clone()))
+        Err(SealStatementError::Certificate(no_quorum.clone()))
     );
     let unproven = statement(1, Some(lock(0, 0, A, &[1, 2])));
-    assert_eq!(check(unproven, 1), Err(StatementError::Proof(no_quorum)));
+    assert_eq!(
+        check(unproven, 1),
+        Err(SealStatementError::Proof(no_quorum))
+    );
     let mut elsewhere = statement(1, None);
     elsewhere.head_hash = A;
     let mut old_lock = statement(1, Some(lock(0, 0, A, &voters)));
@@ -326,14 +330,14 @@ fn a_statement_with_an_invalid_signature_epoch_proof_or_vote_is_rejected() {
     let mut not_own = statement(1, None);
     not_own.last_vote = Some(vote(2, 0, 0, VoteKind::Prevote, A));
     let mut forged = statement(1, None);
-    forged.seen = vec![SignedVote {
+    forged.highest_peer_votes = vec![SignedVote {
         signature: vote(3, 0, 0, VoteKind::Prevote, A).signature,
         ..vote(2, 0, 0, VoteKind::Prevote, A)
     }];
     for bad in [elsewhere, old_lock, not_own, forged] {
         let refused = check(bad, 1);
         assert!(
-            matches!(refused, Err(StatementError::Malformed(_))),
+            matches!(refused, Err(SealStatementError::Malformed(_))),
             "{refused:?}"
         );
     }
@@ -346,17 +350,17 @@ fn draft(seeds: &[u8], adopted: Option<StatedLock>) -> EpochRecord {
     let said = [statement(1, adopted.clone()), statement(2, None)];
     EpochRecord {
         kind: RecordKind::Recovery,
-        succeeds: sets(4)[&Epoch(0)].record_hash(),
+        predecessor_hash: sets(4)[&Epoch(0)].record_hash(),
         base_height: base.0,
-        handover: Some(Box::new(Handover {
+        handover: Some(Box::new(EpochHandover {
             ballot: ballot(1),
-            statements: [1, 2]
+            seal_statements: [1, 2]
                 .iter()
                 .zip(said)
                 .map(|(seed, said)| said.sign(&CHAIN, &key(*seed)))
                 .collect(),
-            base: base.1,
-            adopted: adopted.is_some(),
+            base_block_hash: base.1,
+            is_base_adopted: adopted.is_some(),
         })),
         ..record(5, seeds)
     }
@@ -382,29 +386,35 @@ fn a_draft_is_accepted_only_if_it_matches_its_statements() {
         with(&mut changed);
         wrong.push(changed);
     };
-    change(|draft| draft.succeeds = Hash([1; 32]));
+    change(|draft| draft.predecessor_hash = Hash([1; 32]));
     change(|draft| draft.number = Epoch(0));
     change(|draft| draft.base_height = H);
-    change(|draft| draft.handover.as_mut().unwrap().base = B);
-    change(|draft| draft.handover.as_mut().unwrap().adopted = false);
+    change(|draft| draft.handover.as_mut().unwrap().base_block_hash = B);
+    change(|draft| draft.handover.as_mut().unwrap().is_base_adopted = false);
     for draft in &wrong {
         let refused = check(draft);
         assert!(
-            matches!(refused, Err(DraftError::Contradiction(_))),
+            matches!(refused, Err(RecoveryDraftError::Contradiction(_))),
             "{refused:?}"
         );
     }
     let mut alone = good.clone();
-    alone.handover.as_mut().unwrap().statements.pop();
-    assert!(matches!(check(&alone), Err(DraftError::Obstacle(_))));
+    alone.handover.as_mut().unwrap().seal_statements.pop();
+    assert!(matches!(
+        check(&alone),
+        Err(RecoveryDraftError::Obstacle(_))
+    ));
     let mut planned = good.clone();
     planned.kind = RecordKind::Planned;
-    assert_eq!(check(&planned), Err(DraftError::NoHandover));
+    assert_eq!(check(&planned), Err(RecoveryDraftError::NoHandover));
     let mut forged = good;
-    forged.handover.as_mut().unwrap().statements[0]
+    forged.handover.as_mut().unwrap().seal_statements[0]
         .statement
         .head = Height(3);
-    assert!(matches!(check(&forged), Err(DraftError::Statement(_))));
+    assert!(matches!(
+        check(&forged),
+        Err(RecoveryDraftError::Statement(_))
+    ));
 }
 
 #[test]
@@ -419,7 +429,7 @@ fn a_record_needs_acknowledgements_from_a_new_quorum_and_enough_old_validators()
             .iter()
             .zip(ballots)
             .map(|(seed, attempt)| {
-                Acknowledgement::new(&CHAIN, ballot(*attempt), &hash, &key(*seed))
+                DraftAcknowledgement::new(&CHAIN, ballot(*attempt), &hash, &key(*seed))
             })
             .collect();
         let identity = signed.record.hash(&CHAIN);
@@ -441,7 +451,7 @@ fn a_record_needs_acknowledgements_from_a_new_quorum_and_enough_old_validators()
     ] {
         let refused = acknowledged(seeds, ballots);
         assert!(
-            matches!(refused, Err(DraftError::Acknowledgements(_))),
+            matches!(refused, Err(RecoveryDraftError::Acknowledgements(_))),
             "{seeds:?}: {refused:?}"
         );
     }
@@ -451,7 +461,7 @@ fn a_record_needs_acknowledgements_from_a_new_quorum_and_enough_old_validators()
 fn ballots_are_ordered_by_start_and_attempt() {
     let of = |counter, id, attempt| Ballot {
         start: RegistryStart {
-            counter,
+            start_number: counter,
             id: StartId([id; 16]),
         },
         attempt,

@@ -17,7 +17,7 @@
 //! The record of a [restart](super::restart) has no statements and is not staged. It has its own
 //! rules instead of 4 and 5.
 //!
-//! A record that contradicts this chain ([`Conflict`]) is reported only if all other rules hold. It
+//! A record that contradicts this chain ([`RecordBaseConflict`]) is reported only if all other rules hold. It
 //! ends the process, and a stolen authority key alone must not be able to cause that. A base that
 //! the chain has not reached is reported earlier, which does not show that the record is valid.
 //!
@@ -28,15 +28,16 @@ mod fault;
 use std::sync::Arc;
 
 pub use self::fault::{
-    BlockFault, Conflict, InvalidRecord, MalformedRecord, RecordRejection, RecordValidationError,
+    AdoptedBlockFault, InvalidRecord, MalformedRecord, RecordBaseConflict, RecordRejection,
+    RecordValidationError,
 };
 use super::{
-    Ballot, DraftError, Handover, RecoveryAssessment, RestartFault, ValidatorSets,
-    check_acknowledgements, check_draft, check_governing_acknowledgements, check_restart,
-    find_reused_validator, with_set_added,
+    Ballot, ChainRestartFault, EpochHandover, RecoveryAssessment, RecoveryDraftError,
+    ValidatorSets, check_acknowledgements, check_draft, check_governing_acknowledgements,
+    check_restart, find_reused_validator, with_set_added,
 };
 use crate::{
-    authority::Authorities,
+    authority::GenesisAuthorities,
     ids::{ChainRef, Epoch, Hash, Height},
     membership::{
         EpochRecord, MAX_DRAFT_BYTES, MAX_EPOCH_STEP, MAX_RECORD_BYTES, RecordKind, SignedRecord,
@@ -56,7 +57,7 @@ pub struct ChainView<'a> {
     /// The identity of the chain.
     pub chain: &'a ChainRef,
     /// The keys that may sign the chain's records.
-    pub authorities: &'a Authorities,
+    pub authorities: &'a GenesisAuthorities,
     /// Height of the last block.
     pub head: Height,
     /// Hash of the last block.
@@ -80,7 +81,7 @@ impl ChainView<'_> {
 }
 
 /// The ledger operations that validation needs for a record that adopts a block.
-pub trait ExecuteAdopted: CheckDraft {
+pub trait AdoptedBlockExecution: DraftSignatureChecks {
     /// An executed block.
     type Executed;
     /// Failure of the store, which does not depend on the record.
@@ -90,7 +91,7 @@ pub trait ExecuteAdopted: CheckDraft {
     ///
     /// # Errors
     /// When the bytes are not a block of this chain.
-    fn hash(&self, block: &[u8]) -> Result<Hash, BlockFault>;
+    fn hash(&self, block: &[u8]) -> Result<Hash, AdoptedBlockFault>;
 
     /// Executes a block on top of the head. There is no time limit, because a quorum has already
     /// prevoted for the block.
@@ -104,7 +105,7 @@ pub trait ExecuteAdopted: CheckDraft {
 }
 
 /// The checks that verify a record's signatures, as a trait so that their results can be cached.
-pub trait CheckDraft {
+pub trait DraftSignatureChecks {
     /// Calls [`check_draft`]. The simulator overrides this with a cache, because its many nodes all
     /// check the same drafts.
     ///
@@ -115,7 +116,7 @@ pub trait CheckDraft {
         chain: &ChainRef,
         draft: &EpochRecord,
         sets: &ValidatorSets,
-    ) -> Result<RecoveryAssessment, DraftError> {
+    ) -> Result<RecoveryAssessment, RecoveryDraftError> {
         check_draft(chain, draft, sets)
     }
 
@@ -128,7 +129,7 @@ pub trait CheckDraft {
         chain: &ChainRef,
         signed: &SignedRecord,
         old: &ValidatorSet,
-    ) -> Result<(), DraftError> {
+    ) -> Result<(), RecoveryDraftError> {
         check_acknowledgements(chain, signed, old)
     }
 }
@@ -137,9 +138,9 @@ pub trait CheckDraft {
 #[derive(Clone, Debug)]
 pub struct ExecutedAdoptedBlock<T> {
     /// Result of the execution.
-    pub executed: T,
+    pub execution_result: T,
     /// The validators of the planned record that the block carries, if there is one.
-    pub planned_set: Option<ValidatorSet>,
+    pub carried_validator_set: Option<ValidatorSet>,
 }
 
 /// What the caller needs in order to apply a valid record, or to stage a valid draft.
@@ -156,7 +157,7 @@ pub struct ValidatedRecord<T> {
 ///
 /// # Errors
 /// The first fault found.
-pub fn validate_record<L: ExecuteAdopted>(
+pub fn validate_record<L: AdoptedBlockExecution>(
     view: &ChainView<'_>,
     signed: &SignedRecord,
     block: Option<&[u8]>,
@@ -174,7 +175,7 @@ pub fn validate_record<L: ExecuteAdopted>(
 ///
 /// # Errors
 /// The first fault found.
-pub fn validate_draft<L: ExecuteAdopted>(
+pub fn validate_draft<L: AdoptedBlockExecution>(
     view: &ChainView<'_>,
     (ballot, staged_ballot): (Ballot, Option<Ballot>),
     draft: &EpochRecord,
@@ -204,7 +205,7 @@ pub fn proves_epoch_ended(view: &ChainView<'_>, signed: &SignedRecord) -> bool {
     let record = &signed.record;
     let epoch_step = record.number.0.saturating_sub(view.validators.epoch().0);
 
-    let is_next_record = record.succeeds == view.validators.record_hash()
+    let is_next_record = record.predecessor_hash == view.validators.record_hash()
         && (1..=MAX_EPOCH_STEP).contains(&epoch_step);
     let is_well_formed = || {
         record.expiry_height.is_none()
@@ -226,13 +227,20 @@ fn has_support_beyond_authority(view: &ChainView<'_>, signed: &SignedRecord) -> 
     }
 
     let subject = RecordOrDraft::signed(signed);
-    check_justification(view, subject, view.validators, view.sets, &UncachedChecks).is_ok()
+    check_justification(
+        view,
+        subject,
+        view.validators,
+        view.sets,
+        &UncachedSignatureChecks,
+    )
+    .is_ok()
 }
 
-/// Provides the default [`CheckDraft`] to callers that have no ledger.
-struct UncachedChecks;
+/// Provides the default [`DraftSignatureChecks`] to callers that have no ledger.
+struct UncachedSignatureChecks;
 
-impl CheckDraft for UncachedChecks {}
+impl DraftSignatureChecks for UncachedSignatureChecks {}
 
 /// Returns whether owners or holders of offline keys approved a restart, and not just the
 /// authority, whose key may be stolen. The record must have passed [`check_restart`].
@@ -300,7 +308,7 @@ impl<'a> RecordOrDraft<'a> {
 
 /// Checks everything except the authority's signature, and executes the adopted block if the chain
 /// does not contain it yet.
-fn validate<L: ExecuteAdopted>(
+fn validate<L: AdoptedBlockExecution>(
     view: &ChainView<'_>,
     subject: RecordOrDraft<'_>,
     block: Option<&[u8]>,
@@ -333,7 +341,10 @@ fn validate<L: ExecuteAdopted>(
         (None, None)
     } else {
         let adopted = execute_adopted_block(view, base, handover, block, ledger)?;
-        (Some(adopted.executed), adopted.planned_set)
+        (
+            Some(adopted.execution_result),
+            adopted.carried_validator_set,
+        )
     };
 
     // If the adopted block carries a planned record, that record's validators are the predecessor.
@@ -343,9 +354,14 @@ fn validate<L: ExecuteAdopted>(
         .map(|set| with_set_added(view.sets, set));
     let sets = extended_sets.as_ref().unwrap_or(view.sets);
     let predecessor = planned_set.map_or_else(|| Arc::clone(view.validators), Arc::new);
-    if record.succeeds != predecessor.record_hash() || record.number <= predecessor.epoch() {
+    if record.predecessor_hash != predecessor.record_hash() || record.number <= predecessor.epoch()
+    {
         let epoch = predecessor.epoch();
-        return Err(InvalidRecord::WrongPredecessor { epoch, base }.into());
+        return Err(InvalidRecord::WrongPredecessor {
+            expected_predecessor: epoch,
+            record_base_height: base,
+        }
+        .into());
     }
 
     let assessment = check_justification(view, subject, &predecessor, sets, ledger)?;
@@ -353,7 +369,7 @@ fn validate<L: ExecuteAdopted>(
     // The statements must be of the epoch that votes on the block above their head. If this node
     // has already finalised the adopted block, and that block ended an epoch, the statements are of
     // the previous epoch and not of the one in force.
-    let is_adopted_block_final = handover.adopted && executed_block.is_none();
+    let is_adopted_block_final = handover.is_base_adopted && executed_block.is_none();
     let governing = match view.previous_validators {
         Some(previous_validators) if is_adopted_block_final => previous_validators.epoch(),
         _ => view.validators.epoch(),
@@ -362,9 +378,9 @@ fn validate<L: ExecuteAdopted>(
         && assessment.governing_epoch != governing
     {
         return Err(InvalidRecord::WrongGoverningEpoch {
-            stated: assessment.governing_epoch,
+            stated_epoch: assessment.governing_epoch,
             height: assessment.head.next(),
-            governing,
+            actual_epoch: governing,
         }
         .into());
     }
@@ -378,40 +394,55 @@ fn validate<L: ExecuteAdopted>(
 /// Checks that a record's number is above the epoch in force, by at most [`MAX_EPOCH_STEP`].
 fn check_epoch_number(number: Epoch, in_force: Epoch) -> Result<(), InvalidRecord> {
     if number <= in_force {
-        return Err(InvalidRecord::NumberTooLow { number, in_force });
+        return Err(InvalidRecord::NumberTooLow {
+            record_epoch: number,
+            current_epoch: in_force,
+        });
     }
     if number.0 - in_force.0 > MAX_EPOCH_STEP && !mutant!(NumbersJump) {
-        return Err(InvalidRecord::NumberTooHigh { number, in_force });
+        return Err(InvalidRecord::NumberTooHigh {
+            record_epoch: number,
+            current_epoch: in_force,
+        });
     }
     Ok(())
 }
 
 /// Executes the base of a record that is above the head, and checks that block against the
 /// handover. Unless the base is an adopted block directly above the head, the node must sync first.
-fn execute_adopted_block<L: ExecuteAdopted>(
+fn execute_adopted_block<L: AdoptedBlockExecution>(
     view: &ChainView<'_>,
     base: Height,
-    handover: &Handover,
+    handover: &EpochHandover,
     block: Option<&[u8]>,
     ledger: &L,
 ) -> Result<ExecutedAdoptedBlock<L::Executed>, RecordValidationError<L::Error>> {
     let head = view.head;
     let block = match block {
-        Some(block) if base == head.next() && handover.adopted => block,
-        _ => return Err(RecordRejection::ChainBehind { base, head }.into()),
+        Some(block) if base == head.next() && handover.is_base_adopted => block,
+        _ => {
+            return Err(RecordRejection::ChainBehind {
+                record_base_height: base,
+                local_head_height: head,
+            }
+            .into());
+        }
     };
 
     let block_hash = ledger.hash(block)?;
-    if block_hash != handover.base {
-        return Err(BlockFault::Hash {
+    if block_hash != handover.base_block_hash {
+        return Err(AdoptedBlockFault::Hash {
             found: block_hash,
-            named: handover.base,
+            expected: handover.base_block_hash,
         }
         .into());
     }
 
     let adopted = ledger.execute(block)?;
-    let planned_epoch = adopted.planned_set.as_ref().map(ValidatorSet::epoch);
+    let planned_epoch = adopted
+        .carried_validator_set
+        .as_ref()
+        .map(ValidatorSet::epoch);
     check_stated_planned_epoch(handover, planned_epoch)?;
     Ok(adopted)
 }
@@ -420,7 +451,7 @@ fn execute_adopted_block<L: ExecuteAdopted>(
 fn validate_restart(
     view: &ChainView<'_>,
     signed: &SignedRecord,
-    handover: &Handover,
+    handover: &EpochHandover,
 ) -> Result<Arc<ValidatorSet>, RecordRejection> {
     let record = &signed.record;
     sim_assert!(
@@ -432,7 +463,10 @@ fn validate_restart(
     let base = record.base_height;
     let head = view.head;
     if base > head {
-        return Err(RecordRejection::ChainBehind { base, head });
+        return Err(RecordRejection::ChainBehind {
+            record_base_height: base,
+            local_head_height: head,
+        });
     }
 
     // A conflict stops the node. A stolen authority key alone must not cause that, so the restart
@@ -442,21 +476,27 @@ fn validate_restart(
         if is_restart_approved_by_people(view, signed) && has_known_predecessor {
             return Err(conflict.into());
         }
-        return Err(InvalidRecord::from(RestartFault::ChainHasContinued).into());
+        return Err(InvalidRecord::from(ChainRestartFault::ChainHasContinued).into());
     }
 
-    if record.succeeds != view.validators.record_hash() {
+    if record.predecessor_hash != view.validators.record_hash() {
         let epoch = view.validators.epoch();
-        return Err(InvalidRecord::WrongPredecessor { epoch, base }.into());
+        return Err(InvalidRecord::WrongPredecessor {
+            expected_predecessor: epoch,
+            record_base_height: base,
+        }
+        .into());
     }
 
     check_succession(view.chain, view.validators, record)
         .and_then(|()| check_consent(view.chain, view.validators, signed))
-        .map_err(|fault| InvalidRecord::from(RestartFault::from(fault)))?;
+        .map_err(|fault| InvalidRecord::from(ChainRestartFault::from(fault)))?;
 
     // A reused key or volume could vote on both the old and the restarted chain.
     if let Some(member) = find_reused_validator(&record.members, view.sets) {
-        return Err(InvalidRecord::from(RestartFault::OldValidator(member.node_id.clone())).into());
+        return Err(
+            InvalidRecord::from(ChainRestartFault::OldValidator(member.node_id.clone())).into(),
+        );
     }
     Ok(Arc::clone(view.validators))
 }
@@ -465,7 +505,7 @@ fn validate_restart(
 /// acknowledgements and, if it is forced, the consent to data loss.
 ///
 /// Returns the assessment of the statements, which is `None` only in mutation tests.
-fn check_justification<L: CheckDraft>(
+fn check_justification<L: DraftSignatureChecks>(
     view: &ChainView<'_>,
     subject: RecordOrDraft<'_>,
     predecessor: &ValidatorSet,
@@ -487,14 +527,14 @@ fn check_justification<L: CheckDraft>(
     // planned record.
     let lost_epoch = assessment.governing_epoch;
     let Some(lost_set) = sets.get(&lost_epoch) else {
-        return Err(InvalidRecord::DataLossNotAccepted { epoch: lost_epoch });
+        return Err(InvalidRecord::DataLossNotAccepted { lost_epoch });
     };
     check_governing_acknowledgements(view.chain, signed, lost_set)?;
     if !view
         .authorities
         .has_data_loss_consent(view.chain, signed, lost_set)
     {
-        return Err(InvalidRecord::DataLossNotAccepted { epoch: lost_epoch });
+        return Err(InvalidRecord::DataLossNotAccepted { lost_epoch });
     }
 
     Ok(Some(assessment))
@@ -502,12 +542,12 @@ fn check_justification<L: CheckDraft>(
 
 /// Checks that a base at or below the head is the head block itself.
 ///
-/// Any other base is a [`Conflict`], which stops the node. So the conflict is reported only if the
+/// Any other base is a [`RecordBaseConflict`], which stops the node. So the conflict is reported only if the
 /// record is justified, and otherwise the record is just invalid.
-fn check_base_is_head<L: ExecuteAdopted>(
+fn check_base_is_head<L: AdoptedBlockExecution>(
     view: &ChainView<'_>,
     subject: RecordOrDraft<'_>,
-    handover: &Handover,
+    handover: &EpochHandover,
     ledger: &L,
 ) -> Result<(), RecordRejection> {
     let base = subject.record.base_height;
@@ -526,7 +566,11 @@ fn check_base_is_head<L: ExecuteAdopted>(
         Some(set) if !predates_owners(set) && !mutant!(ConflictIgnored) => set,
         _ => {
             let epoch = view.validators.epoch();
-            return Err(InvalidRecord::WrongPredecessor { epoch, base }.into());
+            return Err(InvalidRecord::WrongPredecessor {
+                expected_predecessor: epoch,
+                record_base_height: base,
+            }
+            .into());
         }
     };
 
@@ -538,11 +582,15 @@ fn check_base_is_head<L: ExecuteAdopted>(
 fn find_predecessor<'a>(view: &ChainView<'a>, record: &EpochRecord) -> Option<&'a ValidatorSet> {
     view.sets
         .values()
-        .find(|set| set.record_hash() == record.succeeds)
+        .find(|set| set.record_hash() == record.predecessor_hash)
 }
 
 /// Returns how this chain contradicts a base at or below its head, if it does.
-fn find_conflict(view: &ChainView<'_>, base: Height, handover: &Handover) -> Option<Conflict> {
+fn find_conflict(
+    view: &ChainView<'_>,
+    base: Height,
+    handover: &EpochHandover,
+) -> Option<RecordBaseConflict> {
     let head = view.head;
     sim_assert!(
         base <= head,
@@ -555,37 +603,42 @@ fn find_conflict(view: &ChainView<'_>, base: Height, handover: &Handover) -> Opt
         (view.block_hash_at)(base)
     };
     if let Some(own_hash) = own_hash
-        && own_hash != handover.base
+        && own_hash != handover.base_block_hash
     {
-        return Some(Conflict::Fork {
+        return Some(RecordBaseConflict::Fork {
             height: base,
-            named: handover.base,
-            found: own_hash,
+            record_base_hash: handover.base_block_hash,
+            local_block_hash: own_hash,
         });
     }
 
     // The record ends the epoch at its base. So any final block above the base contradicts the
     // record, even if the block at the base is not available for comparison.
-    (base != head).then_some(Conflict::BlocksAboveBase { base, head })
+    (base != head).then_some(RecordBaseConflict::BlocksAboveBase {
+        record_base_height: base,
+        local_head_height: head,
+    })
 }
 
 /// Checks that every lock on the adopted block states the planned record that the block really
 /// carries. `planned_epoch` is the number of that record, if there is one.
 fn check_stated_planned_epoch(
-    handover: &Handover,
+    handover: &EpochHandover,
     planned_epoch: Option<Epoch>,
-) -> Result<(), BlockFault> {
+) -> Result<(), AdoptedBlockFault> {
     let wrong_lock = handover
-        .statements
+        .seal_statements
         .iter()
         .filter_map(|signed| signed.statement.lock.as_ref())
-        .find(|lock| lock.block() == handover.base && lock.carries != planned_epoch);
+        .find(|lock| {
+            lock.block() == handover.base_block_hash && lock.carried_record_epoch != planned_epoch
+        });
 
     match wrong_lock {
         None => Ok(()),
-        Some(lock) => Err(BlockFault::WrongPlannedRecord {
-            found: planned_epoch,
-            stated: lock.carries,
+        Some(lock) => Err(AdoptedBlockFault::WrongPlannedRecord {
+            carried_epoch: planned_epoch,
+            stated_epoch: lock.carried_record_epoch,
         }),
     }
 }

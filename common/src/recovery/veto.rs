@@ -8,7 +8,7 @@ const STARTUP_VETO_PERIOD: Duration = Duration::from_secs(10);
 
 /// What a node knows about the liveness of its chain.
 #[derive(Clone, Copy, Debug)]
-pub struct VetoInputs {
+pub struct SealVetoInputs {
     /// Time since the start of the process.
     pub uptime: Duration,
     /// Time since votes last decided a block in this process. Blocks from sync, replay or adoption
@@ -20,43 +20,43 @@ pub struct VetoInputs {
     pub veto_period: Duration,
     /// Number of validators, including this node, that are not sealed, may vote, and have answered
     /// a ping within 5 s.
-    pub reachable_unsealed: usize,
+    pub reachable_unsealed_validators: usize,
     /// The epoch's quorum.
     pub quorum: usize,
 }
 
 /// Why a node does not seal now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Veto {
+pub enum SealVetoReason {
     /// Votes decided a block a moment ago.
     #[error(
         "a block was finalised {:.1} s ago, less than {} s",
-        .age.as_secs_f64(), .limit.as_secs_f64()
+        .age.as_secs_f64(), .veto_period.as_secs_f64()
     )]
     RecentBlock {
         /// Time since the decision.
         age: Duration,
         /// Time for which such a block prevents a seal.
-        limit: Duration,
+        veto_period: Duration,
     },
     /// A quorum that may vote is reachable.
-    #[error("{unsealed} unsealed validators are reachable (quorum {quorum})")]
+    #[error("{unsealed_validators} unsealed validators are reachable (quorum {quorum})")]
     QuorumInReach {
         /// Reachable validators that may vote.
-        unsealed: usize,
+        unsealed_validators: usize,
         /// The epoch's quorum.
         quorum: usize,
     },
     /// A quorum that may vote sent heartbeats a moment ago.
     #[error(
         "a quorum sent heartbeats {:.1} s ago, less than {} s",
-        .age.as_secs_f64(), .limit.as_secs_f64()
+        .age.as_secs_f64(), .veto_period.as_secs_f64()
     )]
     RecentHeartbeats {
         /// Time since those heartbeats.
         age: Duration,
         /// Time for which they prevent a seal.
-        limit: Duration,
+        veto_period: Duration,
     },
     /// The process started a moment ago.
     #[error(
@@ -66,7 +66,7 @@ pub enum Veto {
     RecentStart(Duration),
 }
 
-impl Veto {
+impl SealVetoReason {
     /// Returns a stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {
@@ -79,18 +79,21 @@ impl Veto {
 }
 
 /// Returns why the node would not seal now, if there is a reason.
-pub fn veto(inputs: &VetoInputs) -> Option<Veto> {
+pub fn veto(inputs: &SealVetoInputs) -> Option<SealVetoReason> {
     let limit = inputs.veto_period;
 
     if let Some(age) = inputs.since_last_decision
         && age < limit
     {
-        return Some(Veto::RecentBlock { age, limit });
+        return Some(SealVetoReason::RecentBlock {
+            age,
+            veto_period: limit,
+        });
     }
 
-    if inputs.reachable_unsealed >= inputs.quorum {
-        return Some(Veto::QuorumInReach {
-            unsealed: inputs.reachable_unsealed,
+    if inputs.reachable_unsealed_validators >= inputs.quorum {
+        return Some(SealVetoReason::QuorumInReach {
+            unsealed_validators: inputs.reachable_unsealed_validators,
             quorum: inputs.quorum,
         });
     }
@@ -98,10 +101,13 @@ pub fn veto(inputs: &VetoInputs) -> Option<Veto> {
     if let Some(age) = inputs.since_quorum_heartbeats
         && age < limit
     {
-        return Some(Veto::RecentHeartbeats { age, limit });
+        return Some(SealVetoReason::RecentHeartbeats {
+            age,
+            veto_period: limit,
+        });
     }
 
-    (inputs.uptime < STARTUP_VETO_PERIOD).then_some(Veto::RecentStart(inputs.uptime))
+    (inputs.uptime < STARTUP_VETO_PERIOD).then_some(SealVetoReason::RecentStart(inputs.uptime))
 }
 
 #[cfg(test)]
@@ -110,40 +116,40 @@ mod tests {
 
     #[test]
     fn a_node_refuses_to_seal_while_the_chain_may_be_alive() {
-        let dead = VetoInputs {
+        let dead = SealVetoInputs {
             uptime: Duration::from_secs(60),
             since_last_decision: Some(Duration::from_secs(15)),
             since_quorum_heartbeats: Some(Duration::from_secs(15)),
             veto_period: Duration::from_secs(15),
-            reachable_unsealed: 2,
+            reachable_unsealed_validators: 2,
             quorum: 3,
         };
         let seconds = Duration::from_secs;
         let table = [
             (dead, None),
             (
-                VetoInputs {
+                SealVetoInputs {
                     since_last_decision: None,
                     ..dead
                 },
                 None,
             ),
             (
-                VetoInputs {
+                SealVetoInputs {
                     uptime: seconds(10),
                     ..dead
                 },
                 None,
             ),
             (
-                VetoInputs {
+                SealVetoInputs {
                     since_last_decision: Some(Duration::from_millis(14_900)),
                     ..dead
                 },
                 Some("a block was finalised"),
             ),
             (
-                VetoInputs {
+                SealVetoInputs {
                     since_last_decision: None,
                     since_quorum_heartbeats: Some(Duration::from_millis(14_900)),
                     ..dead
@@ -151,21 +157,21 @@ mod tests {
                 Some("a quorum sent heartbeats 14.9 s ago"),
             ),
             (
-                VetoInputs {
-                    reachable_unsealed: 3,
+                SealVetoInputs {
+                    reachable_unsealed_validators: 3,
                     ..dead
                 },
                 Some("3 unsealed"),
             ),
             (
-                VetoInputs {
-                    reachable_unsealed: 4,
+                SealVetoInputs {
+                    reachable_unsealed_validators: 4,
                     ..dead
                 },
                 Some("4 unsealed"),
             ),
             (
-                VetoInputs {
+                SealVetoInputs {
                     uptime: Duration::from_millis(9_900),
                     since_last_decision: None,
                     ..dead
@@ -173,7 +179,7 @@ mod tests {
                 Some("this node started"),
             ),
             (
-                VetoInputs {
+                SealVetoInputs {
                     veto_period: seconds(16),
                     ..dead
                 },

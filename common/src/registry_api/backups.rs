@@ -22,7 +22,7 @@ pub const SNAPSHOT_PATH: &str = "/snapshot";
 /// Path on a node's JSON-RPC port at which it streams its blocks, starting at the height in the
 /// parameter `from`.
 pub const BLOCKS_PATH: &str = "/blocks";
-/// Header with the [`SnapshotTicket`] as JSON.
+/// Header with the [`SnapshotReadTicket`] as JSON.
 pub const SNAPSHOT_TICKET_HEADER: &str = "axolotl-ticket";
 /// The valid CPU limits of a backup, in per cent of one core.
 pub const CPU_PERCENT_RANGE: RangeInclusive<u8> = 1..=100;
@@ -31,29 +31,36 @@ pub const DEFAULT_CPU_PERCENT: u8 = 20;
 
 /// The authority's permission to read one snapshot or block stream from one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SnapshotTicket {
+pub struct SnapshotReadTicket {
     /// Hash of the genesis document.
-    pub genesis: Hash,
+    #[serde(rename = "genesis")]
+    pub genesis_hash: Hash,
     /// Key of the node that may be read.
     pub node: PublicKey,
     /// Time of signing, in milliseconds since 1970. A node accepts only recent tickets, and only
     /// one ticket with each timestamp.
     pub issued_ms: u64,
     /// Whether the snapshot includes the older blocks as well as the state.
-    pub blocks: bool,
+    #[serde(rename = "blocks")]
+    pub includes_old_blocks: bool,
     /// CPU time that the node may spend, in per cent of one core.
-    pub cpu_percent: u8,
+    #[serde(rename = "cpu_percent")]
+    pub max_cpu_percent: u8,
     /// The appointment of the authority key that signed, unless the genesis names that key.
     pub appointment: Option<Box<Appointment>>,
     /// The authority's signature.
     pub signature: Signature,
 }
 
-impl SnapshotTicket {
+impl SnapshotReadTicket {
     /// Returns the bytes that the authority signs.
     pub fn sign_bytes(&self) -> Vec<u8> {
-        let terms = (self.issued_ms, self.blocks, self.cpu_percent);
-        sign_bytes(domain::SNAPSHOT, &(&self.genesis, &self.node, terms))
+        let terms = (
+            self.issued_ms,
+            self.includes_old_blocks,
+            self.max_cpu_percent,
+        );
+        sign_bytes(domain::SNAPSHOT, &(&self.genesis_hash, &self.node, terms))
     }
 }
 
@@ -126,7 +133,8 @@ pub struct ArchivedBlock {
     /// Timestamp of the block, in seconds since 1970.
     pub timestamp: u64,
     /// Whether the block was the head of the node from which it was read.
-    pub at_head: bool,
+    #[serde(rename = "at_head")]
+    pub was_chain_head: bool,
 }
 
 /// Body of `POST /backup/progress`: a report of the archiver, which writes the continuous backup.
@@ -150,8 +158,8 @@ pub struct ArchiveProgress {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<KnownArchive>,
     /// Present while archived blocks cannot be restored: the first such block, or 0 for all.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub lost_from: Option<Height>,
+    #[serde(rename = "lost_from", default, skip_serializing_if = "Option::is_none")]
+    pub first_unrestorable_block: Option<Height>,
     /// The archive holds every block from this height up to `archived`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_block: Option<Height>,
@@ -163,8 +171,12 @@ pub struct ArchiveProgress {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disowned_timeline: Option<Epoch>,
     /// A timeline that the archiver refuses to disown, because blocks are still being added to it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub growing_timeline: Option<Epoch>,
+    #[serde(
+        rename = "growing_timeline",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub undisownable_timeline: Option<Epoch>,
 }
 
 /// An archive to which this chain has been backed up successfully, in `GET /backup/archives`.
@@ -174,9 +186,11 @@ pub struct KnownArchive {
     #[serde(rename = "place")]
     pub location_hash: Hash,
     /// Fingerprint of the archive's encryption key.
-    pub key: Hash,
+    #[serde(rename = "key")]
+    pub encryption_key_fingerprint: Hash,
     /// Whether this is the archive at `BACKUP_URL`, whose archiver the registry runs.
-    pub supervised: bool,
+    #[serde(rename = "supervised")]
+    pub is_archiver_supervised: bool,
 }
 
 /// A block for which the archiver has read back everything that a restore needs.
@@ -210,23 +224,29 @@ pub struct ArchiveEnd {
     pub frontier_certificate: Option<CommitCertificate>,
     /// A height at which the nodes have a different block than the archive. `certificate` then
     /// proves the archived block, if votes decided it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub fork: Option<Height>,
+    #[serde(rename = "fork", default, skip_serializing_if = "Option::is_none")]
+    pub diverges_at_height: Option<Height>,
 }
 
 /// Answer to `POST /backup/progress`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ArchiveReceipt {
+#[schema(as = ArchiveReceipt)]
+pub struct ArchiveProgressResponse {
     /// Changes whenever the registry's own backup (`POST /backup/registry`) would contain something
     /// new that a restore needs.
-    pub revision: Hash,
+    #[serde(rename = "revision")]
+    pub registry_backup_revision: Hash,
     /// Whether an archive is ahead of this site's validators. The site then runs on an old copy of
     /// the chain, and the archiver must not write.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub old_copy: bool,
+    #[serde(
+        rename = "old_copy",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub is_site_behind_archive: bool,
     /// A timeline that the archiver is to mark as disowned, so that restores skip it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub disown: Option<Epoch>,
+    #[serde(rename = "disown", default, skip_serializing_if = "Option::is_none")]
+    pub timeline_to_disown: Option<Epoch>,
 }
 
 /// Body of `POST /backup/disown`, which gives up a timeline in the archive, so that restores skip
@@ -258,8 +278,12 @@ pub struct ArchiveStatus {
     pub verified: Option<VerifiedBlock>,
     /// The timeline that the last `POST /backup/disown` did not give up, because blocks were still
     /// being added to it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub growing_timeline: Option<Epoch>,
+    #[serde(
+        rename = "growing_timeline",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub undisownable_timeline: Option<Epoch>,
     /// What fails at present, for people.
     #[serde(
         default,

@@ -8,10 +8,10 @@ use crate::{
     authority::OfflineKeys,
     crypto::PublicKey,
     forks::ForkChange,
-    genesis::Timing,
+    genesis::ConsensusTiming,
     ids::{Epoch, Hash, NodeId},
     membership::{EpochRecord, Member, RecordKind, SignedRecord, ValidatorSet},
-    owners::{OwnerName, Ownership, Share, deciding_owners},
+    owners::{OwnerName, OwnerSeatShare, Ownership, deciding_owners},
     params::{ParamsChange, ParamsSchedule},
     quorum::QuorumRule,
 };
@@ -29,35 +29,44 @@ pub struct SeatReport {
 
 /// A planned epoch record that waits to be included in a block.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ChangeReport {
+#[schema(as = ChangeReport)]
+pub struct PendingRecordReport {
     /// The epoch that the record begins.
     pub epoch: Epoch,
     /// Hash of the record, to which approvals refer.
-    pub record: Hash,
+    #[serde(rename = "record")]
+    pub record_hash: Hash,
     /// Nodes that gain a seat.
-    pub gains: Vec<NodeId>,
+    #[serde(rename = "gains")]
+    pub nodes_gaining_seat: Vec<NodeId>,
     /// Validators that lose their seat.
-    pub loses: Vec<NodeId>,
+    #[serde(rename = "loses")]
+    pub nodes_losing_seat: Vec<NodeId>,
     /// What the record changes about the forks of the chain, if anything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fork: Option<ForkChange>,
     /// The owners once the record is in force; absent on a chain without owners.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub owners: Vec<Share>,
+    pub owners: Vec<OwnerSeatShare>,
     /// The seats once the record is in force; absent on a chain without owners.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub seats: Vec<SeatReport>,
     /// Whether the record gives the chain its first owners.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub first_owners: bool,
+    #[serde(
+        rename = "first_owners",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub introduces_owners: bool,
     /// The owners whose approvals count for the record; absent if it needs no approval of owners.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub deciders: Vec<Share>,
+    #[serde(rename = "deciders", default, skip_serializing_if = "Vec::is_empty")]
+    pub approving_owners: Vec<OwnerSeatShare>,
     /// What the record changes about the parameters of the chain, if anything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub params: Option<ParamsChange>,
     /// Number of approvals of the record that the node holds.
-    pub approvals: usize,
+    #[serde(rename = "approvals")]
+    pub approval_count: usize,
     /// Why the node does not vote for the change yet; absent once it does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<Notice>,
@@ -84,12 +93,12 @@ pub struct RecordReview {
     /// The chain's quorum rule.
     pub quorum_rule: QuorumRule,
     /// The chain's timeouts.
-    pub timing: Timing,
+    pub timing: ConsensusTiming,
     /// The chain's offline keys.
     pub offline_keys: Option<OfflineKeys>,
 }
 
-impl ChangeReport {
+impl PendingRecordReport {
     /// Describes the record `signed`, which is to succeed the epoch of `validators`.
     pub fn new(
         signed: &SignedRecord,
@@ -120,16 +129,16 @@ impl ChangeReport {
 
         Self {
             epoch: record.number,
-            record: hash,
-            gains: labels_missing_from(new_members, old_members),
-            loses: labels_missing_from(old_members, new_members),
+            record_hash: hash,
+            nodes_gaining_seat: labels_missing_from(new_members, old_members),
+            nodes_losing_seat: labels_missing_from(old_members, new_members),
             fork,
             owners: shares_of(record.ownership.as_deref()),
             seats: seats.collect(),
-            first_owners: record.ownership.is_some() && validators.ownership().is_none(),
-            deciders: shares_of(deciding_owners(validators, record)),
+            introduces_owners: record.ownership.is_some() && validators.ownership().is_none(),
+            approving_owners: shares_of(deciding_owners(validators, record)),
             params: record.kind.params().cloned(),
-            approvals: signed.approvals.len(),
+            approval_count: signed.approvals.len(),
             waits_for,
             review: None,
         }
@@ -145,6 +154,6 @@ fn labels_missing_from(members: &[Member], others: &[Member]) -> Vec<NodeId> {
         .collect()
 }
 
-fn shares_of(ownership: Option<&Ownership>) -> Vec<Share> {
+fn shares_of(ownership: Option<&Ownership>) -> Vec<OwnerSeatShare> {
     ownership.map(Ownership::shares).unwrap_or_default()
 }

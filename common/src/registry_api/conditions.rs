@@ -64,13 +64,14 @@ pub struct HealthCondition {
     /// registry is repairing the fault, or while another condition names its cause.
     pub severity: Severity,
     /// How many seconds the condition must last before it raises an alert. Checks fail at once.
-    pub delay_s: u64,
+    #[serde(rename = "delay_s")]
+    pub alert_delay_s: u64,
     /// The least strict check that fails because of the condition. Absent if no check fails.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub fails: Option<CheckLevel>,
+    #[serde(rename = "fails", default, skip_serializing_if = "Option::is_none")]
+    pub first_failing_check_level: Option<CheckLevel>,
     /// Name of the condition's Prometheus alert, and of its section in docs/runbooks.md.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub alert: Option<String>,
+    #[serde(rename = "alert", default, skip_serializing_if = "Option::is_none")]
+    pub prometheus_alert: Option<String>,
 }
 
 impl HealthCondition {
@@ -85,7 +86,8 @@ impl HealthCondition {
 
     /// Returns whether the condition makes `check` fail.
     pub fn fails(&self, check: CheckLevel) -> bool {
-        self.fails.is_some_and(|weakest| weakest <= check)
+        self.first_failing_check_level
+            .is_some_and(|weakest| weakest <= check)
     }
 
     /// Lowers the severity to `Info` if `is_explained`, so that the condition raises no alert. The

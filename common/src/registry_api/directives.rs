@@ -15,8 +15,8 @@ use crate::{
     crypto::{KeyPair, PublicKey, Signature, domain, sign_bytes},
     ids::{Epoch, Height, NodeId},
     membership::{EpochRecord, SignedRecord},
-    recovery::{Acknowledgement, Ballot, RegistryStart, SignedStatement, Statement},
-    short_form::{ShortFormSubject, SignableMessage},
+    recovery::{Ballot, DraftAcknowledgement, RegistryStart, SealStatement, SignedSealStatement},
+    short_form::{SignableMessage, SignedMessageSubject},
 };
 
 /// An instruction from the registry to a node, sent on the node's control stream.
@@ -57,7 +57,8 @@ pub enum Directive {
     /// takes the addresses of already admitted nodes from [`Directive::Peers`].
     Meet {
         /// Every start of a registry on this store, oldest first. The last is the current one.
-        starts: Vec<RegistryStart>,
+        #[serde(rename = "starts")]
+        registry_start_history: Vec<RegistryStart>,
         /// Whether an operator requested a takeover. The node then forgets the starts that it has
         /// met, and accepts this one.
         #[serde(default)]
@@ -82,8 +83,8 @@ pub enum Directive {
         /// Whether an operator accepted data loss
         /// ([`RecordKind::Forced`](crate::membership::RecordKind)). The chain may then continue
         /// with too few survivors to know every final block.
-        #[serde(default)]
-        forced: bool,
+        #[serde(rename = "forced", default)]
+        is_data_loss_accepted: bool,
     },
     /// Execute the block that the recovery adopts, store it durably together with the draft, and
     /// acknowledge the draft.
@@ -93,7 +94,8 @@ pub enum Directive {
         /// The recovery record, still without acknowledgements and the authority's signature.
         draft: Box<EpochRecord>,
         /// Nodes from which the adopted block can be fetched.
-        holders: Vec<PublicKey>,
+        #[serde(rename = "holders")]
+        adopted_block_holders: Vec<PublicKey>,
     },
     /// Become a full copy: promise durably to keep every block, and fetch the missing blocks. No
     /// directive undoes this.
@@ -104,7 +106,8 @@ pub enum Directive {
         below: Height,
         /// Full copies that hold all blocks below that height. The node prunes only while it is
         /// connected to each of them.
-        copies: Vec<PublicKey>,
+        #[serde(rename = "copies")]
+        full_copy_holders: Vec<PublicKey>,
     },
     /// Refuse these peers even if they are otherwise admitted, unless they are validators. The list
     /// replaces the previous one.
@@ -166,7 +169,7 @@ pub const MAX_PEER_ADDRESS_BYTES: usize = 320;
 pub const MAX_PEERS_DIRECTIVE_BYTES: usize =
     MAX_LISTED_PEERS * (MAX_PEER_ADDRESSES * (MAX_PEER_ADDRESS_BYTES + 3) + 128) + (4 << 10);
 
-/// Size limit of [`SignedDirective::owner_changes`] in borsh: enough for a few hundred changes of a
+/// Size limit of [`SignedDirective::owner_change_records`] in borsh: enough for a few hundred changes of a
 /// small consortium. JSON takes up to four times as many bytes.
 pub const MAX_OWNER_CHANGES_BYTES: usize = 320 << 10;
 /// The highest number that a node may report for its last directive. The registry continues to
@@ -191,7 +194,8 @@ pub struct SignedDirective {
     pub to: PublicKey,
     /// Sequence number, which also grows across restarts. A node accepts a directive only if its
     /// number is above that of the last one.
-    pub number: u64,
+    #[serde(rename = "number")]
+    pub sequence_number: u64,
     /// The directive.
     pub directive: Directive,
     /// The authority's signature.
@@ -201,17 +205,21 @@ pub struct SignedDirective {
     pub appointment: Option<Box<Appointment>>,
     /// Sent with a list of peers: the records that changed the owners, which a syncing node needs
     /// to verify the appointment.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub owner_changes: Vec<SignedRecord>,
+    #[serde(
+        rename = "owner_changes",
+        default,
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    pub owner_change_records: Vec<SignedRecord>,
 }
 
 impl SignedDirective {
     /// Returns what the authority signs, in its long or its [short form](crate::short_form).
     pub fn signable(&self) -> SignableMessage {
         SignableMessage {
-            subject: ShortFormSubject::Directive(self.chain_id),
-            number: self.number,
-            long_form: self.sign_bytes(),
+            subject: SignedMessageSubject::Directive(self.chain_id),
+            message_number: self.sequence_number,
+            full_signing_payload: self.sign_bytes(),
         }
     }
 
@@ -227,7 +235,12 @@ impl SignedDirective {
 
     /// Returns the long form of what the authority signs.
     pub fn sign_bytes(&self) -> Vec<u8> {
-        let content = (self.chain_id, &self.to, self.number, &self.directive);
+        let content = (
+            self.chain_id,
+            &self.to,
+            self.sequence_number,
+            &self.directive,
+        );
         sign_bytes(domain::DIRECTIVE, &content)
     }
 
@@ -236,11 +249,11 @@ impl SignedDirective {
         Self {
             chain_id,
             to,
-            number,
+            sequence_number: number,
             directive,
             signature: Signature::MISSING,
             appointment: None,
-            owner_changes: Vec::new(),
+            owner_change_records: Vec::new(),
         }
     }
 
@@ -271,7 +284,8 @@ pub struct ControlAnswer {
     /// Label of the node. It must belong to the key that signed the request.
     pub node_id: NodeId,
     /// Number of the directive that is answered.
-    pub number: u64,
+    #[serde(rename = "number")]
+    pub directive_number: u64,
     /// Why the directive was not carried out; absent when it was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusal: Option<Notice>,
@@ -288,31 +302,33 @@ pub struct RecoveryAnswer {
     #[serde(rename = "met")]
     pub newest_registry_start: Option<RegistryStart>,
     /// Generation of the authority key under which the node met that start.
-    #[serde(default)]
-    pub generation: u64,
+    #[serde(rename = "generation", default)]
+    pub authority_generation: u64,
     /// The highest ballot that the node has answered.
-    pub promised: Option<Ballot>,
+    #[serde(rename = "promised")]
+    pub promised_ballot: Option<Ballot>,
     /// The node has irreversibly stopped voting in this epoch and all earlier ones.
-    pub sealed: Option<Epoch>,
+    #[serde(rename = "sealed")]
+    pub sealed_epoch: Option<Epoch>,
     /// The staged draft, with the ballot of the directive under which the node staged it.
     pub staged: Option<StagedDraft>,
     /// The record of the newest epoch that the node knows, if that epoch is newer than the one in
     /// the directive.
     pub record: Option<Box<SignedRecord>>,
     /// Answer to [`Directive::Successor`]: the requested record.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub successor: Option<Box<SignedRecord>>,
+    #[serde(rename = "successor", default, skip_serializing_if = "Option::is_none")]
+    pub successor_record: Option<Box<SignedRecord>>,
     /// Answer to [`Directive::SealPreview`]: the statement that the node would make.
     #[serde(rename = "survey")]
     pub seal_preview: Option<Box<SealPreview>>,
     /// Answer to [`Directive::Seal`]: the node's statement.
-    pub statement: Option<Box<SignedStatement>>,
+    pub statement: Option<Box<SignedSealStatement>>,
     /// Sent with `seal_preview` or `statement`: the planned record in the block that the node is
     /// locked on.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub locked: Option<Box<SignedRecord>>,
+    #[serde(rename = "locked", default, skip_serializing_if = "Option::is_none")]
+    pub record_in_locked_block: Option<Box<SignedRecord>>,
     /// Answer to [`Directive::Stage`]: the node has staged the draft.
-    pub acknowledgement: Option<Acknowledgement>,
+    pub acknowledgement: Option<DraftAcknowledgement>,
 }
 
 /// The draft of a recovery record that a node has stored durably.
@@ -328,7 +344,7 @@ pub struct StagedDraft {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SealPreview {
     /// The answer to [`Directive::Seal`], unsigned.
-    pub statement: Statement,
+    pub statement: SealStatement,
     /// Why the node would refuse to seal now: as far as it can see, the chain is still alive.
     pub veto: Option<Notice>,
 }

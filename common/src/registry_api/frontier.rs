@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::RefusalProof;
+use super::SignedStopOrHoldOrder;
 use crate::{CommitCertificate, Epoch, FrontierProofs, ProcessId};
 
 /// Body of `POST /frontier`, with which a validator asks how far the chain has come.
@@ -34,13 +34,13 @@ pub struct FrontierResponse {
     pub certificate: Option<Box<CommitCertificate>>,
     /// Whether the registry has just started, and may still find a higher certificate in its backup
     /// archive.
-    #[serde(default)]
-    pub reads_archive: bool,
+    #[serde(rename = "reads_archive", default)]
+    pub is_registry_reading_archive: bool,
     /// A signed order not to vote, for a validator that is starting. Present if a restart of the
     /// chain, or the backup archive, shows that the node's epoch has ended.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub hold: Option<Box<RefusalProof>>,
+    #[serde(rename = "hold", default, skip_serializing_if = "Option::is_none")]
+    pub order_not_to_vote: Option<Box<SignedStopOrHoldOrder>>,
     /// Whether a validator that received a `hold` at its start must still not vote.
-    #[serde(default)]
-    pub held: bool,
+    #[serde(rename = "held", default)]
+    pub must_keep_holding_votes: bool,
 }

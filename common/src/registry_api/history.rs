@@ -42,45 +42,53 @@ impl HistoryFloor {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HistoryOffer {
     /// ID of the reader's process.
-    pub reader: ProcessId,
+    #[serde(rename = "reader")]
+    pub reader_process: ProcessId,
     /// The node whose data the reader serves; absent for a backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
     /// The blocks that the reader holds with their receipts; absent while it cannot take requests.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub holds: Option<BlockRanges>,
+    #[serde(rename = "holds", default, skip_serializing_if = "Option::is_none")]
+    pub offered_blocks: Option<BlockRanges>,
 }
 
 /// Answer to `POST /history/offers`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct HistoryWork {
+#[schema(as = HistoryWork)]
+pub struct HistoryOfferResponse {
     /// Hash of the chain's genesis document.
     pub genesis_hash: Hash,
     /// Height of the chain's genesis block.
     pub origin: Origin,
     /// The blocks that no running node holds. Empty if the registry has no use for this reader.
-    pub missing: BlockRanges,
+    #[serde(rename = "missing")]
+    pub missing_blocks: BlockRanges,
     /// A node's request for the reader to answer. Absent if none arrived in time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub request: Option<RelayedRequest>,
+    pub request: Option<RelayedBlockRequest>,
 }
 
 /// A node's request for blocks, which the registry relays to a reader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct RelayedRequest {
+#[schema(as = RelayedRequest)]
+pub struct RelayedBlockRequest {
     /// ID of the request. The reader answers with `PUT /history/answers/{id}`.
     pub id: ProcessId,
     /// The request, in hexadecimal. The registry does not interpret it.
-    pub data: String,
+    #[serde(rename = "data")]
+    pub request_hex: String,
 }
 
 /// The range of historical state that a node has, in its heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct StateReport {
+#[schema(as = StateReport)]
+pub struct StateHistoryReport {
     /// The lowest height whose state the node can read.
-    pub oldest: Height,
+    #[serde(rename = "oldest")]
+    pub oldest_readable_state: Height,
     /// Height of the state that the node began with. It is above 0 after state sync or a restore.
-    pub first: Height,
+    #[serde(rename = "first")]
+    pub initial_state_height: Height,
 }
 
 /// How a node retains blocks, in its heartbeat.
@@ -90,15 +98,17 @@ pub struct HistoryReport {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub budget: Option<DataBudget>,
     /// Whether the node has durably promised to keep every block. It may still be backfilling.
-    pub full_copy: bool,
+    #[serde(rename = "full_copy")]
+    pub keeps_every_block: bool,
     /// Whether the node knows of damaged blocks that it has not repaired yet.
-    pub damaged: bool,
+    #[serde(rename = "damaged")]
+    pub has_damaged_blocks: bool,
 }
 
 impl HistoryReport {
     /// Returns the budget, unless the node is a full copy and so ignores it.
     pub fn applied_budget(&self) -> Option<DataBudget> {
-        self.budget.filter(|_| !self.full_copy)
+        self.budget.filter(|_| !self.keeps_every_block)
     }
 }
 

@@ -24,9 +24,11 @@ pub struct Incident {
     /// The validators that failed.
     pub nodes: Vec<NodeId>,
     /// The nodes that took their seats, or were started to take them.
-    pub successors: Vec<NodeId>,
+    #[serde(rename = "successors")]
+    pub replacement_nodes: Vec<NodeId>,
     /// The steps so far, oldest first.
-    pub timeline: Vec<IncidentStep>,
+    #[serde(rename = "timeline")]
+    pub steps: Vec<IncidentStep>,
     /// How the incident ended; absent while it is open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resolution: Option<Resolution>,
@@ -49,7 +51,8 @@ pub struct IncidentStep {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
     /// Number of the event in `GET /events`.
-    pub event: u64,
+    #[serde(rename = "event")]
+    pub event_id: u64,
 }
 
 /// The kind of a step of an incident.
@@ -98,5 +101,6 @@ pub struct ClientImpact {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub longest_wait_ms: Option<u32>,
     /// Whether the measurement covers the whole incident. Until then `longest_wait_ms` may grow.
-    pub complete: bool,
+    #[serde(rename = "complete")]
+    pub covers_whole_incident: bool,
 }

@@ -71,11 +71,12 @@ pub struct MaintenanceStatus {
     /// Progress of the maintenance.
     pub phase: MaintenancePhase,
     /// When the reservation expires, RFC 3339.
-    pub until: String,
+    #[serde(rename = "until")]
+    pub expires_at: String,
     /// The nodes that may be down without raising an alert. Empty once the zone is running again,
     /// or the reservation has expired.
     pub nodes: Vec<NodeId>,
     /// What the phases `preparing` and `ending` wait for.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub waiting: Option<Notice>,
+    #[serde(rename = "waiting", default, skip_serializing_if = "Option::is_none")]
+    pub waits_for: Option<Notice>,
 }

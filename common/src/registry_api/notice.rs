@@ -14,7 +14,7 @@ use utoipa::ToSchema;
 /// - `strum::IntoStaticStr`, for the code;
 /// - [`Serialize`] with `#[serde(tag = "code", content = "data", rename_all = "snake_case")]`, for
 ///   the data.
-pub trait Coded: fmt::Display + Serialize {
+pub trait CodedNotice: fmt::Display + Serialize {
     /// Returns the stable code by which programs recognise the variant.
     fn code(&self) -> &'static str;
 
@@ -26,7 +26,7 @@ pub trait Coded: fmt::Display + Serialize {
     }
 }
 
-impl<T: fmt::Display + Serialize> Coded for T
+impl<T: fmt::Display + Serialize> CodedNotice for T
 where
     for<'a> &'a T: Into<&'static str>,
 {
@@ -90,7 +90,7 @@ fn nesting_depth(value: &Value) -> usize {
     1 + deepest_child.unwrap_or(0)
 }
 
-impl<T: Coded> From<&T> for Notice {
+impl<T: CodedNotice> From<&T> for Notice {
     fn from(reason: &T) -> Self {
         Self {
             code: reason.code().to_owned(),

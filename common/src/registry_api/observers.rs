@@ -11,11 +11,14 @@ pub struct ObserverStatus {
     /// The highest number of observers that the registry scales to.
     pub max: usize,
     /// Number of observers that an operator requested. The registry runs more under load.
-    pub requested: usize,
+    #[serde(rename = "requested")]
+    pub requested_by_operator: usize,
     /// Desired number of observers at present.
-    pub target: usize,
+    #[serde(rename = "target")]
+    pub desired_count: usize,
     /// Number of observers that run and send their heartbeats on time.
-    pub healthy: usize,
+    #[serde(rename = "healthy")]
+    pub healthy_count: usize,
     /// JSON-RPC reads per second that all nodes together answer.
     pub reads_per_second: u64,
 }

@@ -71,5 +71,6 @@ pub struct PlanResponse {
     /// Number of voting nodes in the epoch in force.
     pub voting_nodes: usize,
     /// Work in progress, each item with its reason.
-    pub plan: Vec<Notice>,
+    #[serde(rename = "plan")]
+    pub planned_work: Vec<Notice>,
 }

@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 use crate::{
     crypto::PublicKey,
     fault_model::FaultModel,
-    owners::{Endorsement, Founder, OwnerName, Revocation},
+    owners::{Endorsement, FoundingOwner, OwnerName, Revocation},
 };
 
 /// An owner of validator seats, in `GET /status`.
@@ -19,9 +19,11 @@ pub struct OwnerStatus {
     /// The key with which the owner signs endorsements and approvals.
     pub key: PublicKey,
     /// Number of the owner's seats, including vacant ones.
-    pub seats: usize,
+    #[serde(rename = "seats")]
+    pub seat_count: usize,
     /// Number of nodes that the owner has endorsed and that could take a seat now.
-    pub spares: usize,
+    #[serde(rename = "spares")]
+    pub spare_count: usize,
 }
 
 /// Body of `POST /endorsements`: an owner's signed decision about one of its nodes.
@@ -41,7 +43,7 @@ pub enum OwnerChange {
     /// Assigns an owner to every seat of a chain that has no owners yet.
     Init {
         /// The owners and their validators.
-        owners: Vec<Founder>,
+        owners: Vec<FoundingOwner>,
     },
     /// Adds an owner.
     Add {

@@ -21,8 +21,12 @@ pub struct ParamsStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending: Option<PendingParams>,
     /// Epoch of the last parameter record that a block has carried.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub last_epoch: Option<Epoch>,
+    #[serde(
+        rename = "last_epoch",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub last_change_epoch: Option<Epoch>,
     /// Warnings about the values that the parameters will have once all these changes take effect.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Notice>,
@@ -34,30 +38,36 @@ pub struct PendingParams {
     /// The epoch that the record begins.
     pub epoch: Epoch,
     /// Hash of the record, to which approvals refer.
-    pub record: Hash,
+    #[serde(rename = "record")]
+    pub record_hash: Hash,
     /// What the record changes.
     pub change: ParamsChange,
     /// Whether validators vote for the record only once it is approved. The holders of the offline
     /// keys approve, unless `needs_owners` is set.
     pub needs_approval: bool,
     /// Whether the owners of the seats must approve the record, instead of the offline keys.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub needs_owners: bool,
+    #[serde(
+        rename = "needs_owners",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub needs_owner_approval: bool,
     /// If the record needs no approval, the seconds after which validators vote for it without one.
-    pub delay_s: u64,
+    #[serde(rename = "delay_s")]
+    pub unapproved_delay_s: u64,
 }
 
 impl std::fmt::Display for PendingParams {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self {
             epoch,
-            record,
+            record_hash: record,
             change,
             ..
         } = self;
         write!(f, "epoch {epoch} ({change}) waits for ")?;
 
-        if self.needs_owners {
+        if self.needs_owner_approval {
             return f.write_str(
                 "the owners of more than two thirds of the seats: axolotl owner changes",
             );
@@ -65,10 +75,14 @@ impl std::fmt::Display for PendingParams {
 
         // A record that needs no approval waits for the change delay, which an approval cuts short.
         if !self.needs_approval {
-            if self.delay_s == 0 {
+            if self.unapproved_delay_s == 0 {
                 return f.write_str("a block");
             }
-            write!(f, "the change delay of {} s, or for ", self.delay_s)?;
+            write!(
+                f,
+                "the change delay of {} s, or for ",
+                self.unapproved_delay_s
+            )?;
         }
         write!(
             f,

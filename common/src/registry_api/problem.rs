@@ -57,13 +57,14 @@ pub struct Problem {
     pub detail: String,
     /// With `/problems/other-process`: proof that the refusal comes from the authority.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub proof: Option<Box<RefusalProof>>,
+    pub proof: Option<Box<SignedStopOrHoldOrder>>,
 }
 
 /// The authority's signed order to one process of a node. Either the process must shut down because
 /// another process uses its key, or it must not vote because its data is an old copy (a `hold`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct RefusalProof {
+#[schema(as = RefusalProof)]
+pub struct SignedStopOrHoldOrder {
     /// The authority's signature over the chain id, the node's key and the process ID.
     pub signature: Signature,
     /// The appointment of the authority key that signed, unless the genesis names that key.

@@ -22,7 +22,8 @@ pub const NO_LIVE_QUORUM: &str = "no_live_quorum";
 /// State of a governance proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum ProposalState {
+#[schema(as = ProposalState)]
+pub enum GovernanceProposalState {
     /// The proposal waits for approvals, or for the change delay to pass.
     Proposed,
     /// Like `proposed`, but issued again after another record voided the proposal and its
@@ -43,14 +44,14 @@ pub enum ProposalState {
     Void,
 }
 
-impl ProposalState {
+impl GovernanceProposalState {
     /// Returns whether a block may still carry the proposal.
     pub fn is_open(self) -> bool {
         !matches!(self, Self::InForce | Self::Withdrawn | Self::Void)
     }
 }
 
-impl fmt::Display for ProposalState {
+impl fmt::Display for GovernanceProposalState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Proposed => "proposed",
@@ -67,19 +68,22 @@ impl fmt::Display for ProposalState {
 
 /// A proposal to change owners, parameters or forks, in `GET /status`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ProposalStatus {
+#[schema(as = ProposalStatus)]
+pub struct GovernanceProposalStatus {
     /// The epoch that the proposal begins.
     pub epoch: Epoch,
     /// The epoch that the proposal ends. Of all proposals that end one epoch, at most one takes
     /// effect.
-    pub succeeds: Epoch,
+    #[serde(rename = "succeeds")]
+    pub predecessor_epoch: Epoch,
     /// Hash of the proposal's record, to which approvals refer.
-    pub record: Hash,
+    #[serde(rename = "record")]
+    pub record_hash: Hash,
     /// What the proposal changes, for people.
-    #[serde(deserialize_with = "crate::text::read")]
-    pub change: String,
+    #[serde(rename = "change", deserialize_with = "crate::text::read")]
+    pub change_description: String,
     /// State of the proposal.
-    pub state: ProposalState,
+    pub state: GovernanceProposalState,
     /// Names of the owners, and the offline keys, that have approved this record.
     pub approved_by: Vec<String>,
     /// Why the proposal does not advance.
@@ -87,9 +91,13 @@ pub struct ProposalStatus {
     pub waits_for: Option<Notice>,
 }
 
-impl fmt::Display for ProposalStatus {
+impl fmt::Display for GovernanceProposalStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({}): {}", self.epoch, self.change, self.state)?;
+        write!(
+            f,
+            "{} ({}): {}",
+            self.epoch, self.change_description, self.state
+        )?;
         if !self.approved_by.is_empty() {
             write!(f, "; approved by {}", self.approved_by.join(", "))?;
         }
@@ -102,9 +110,11 @@ impl fmt::Display for ProposalStatus {
 
 /// The governance proposal that a node holds, in its heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ProposalReport {
+#[schema(as = ProposalReport)]
+pub struct GovernanceProposalReport {
     /// Hash of the proposal's record.
-    pub record: Hash,
+    #[serde(rename = "record")]
+    pub record_hash: Hash,
     /// The approvals of the record that the node holds.
     pub approvals: Vec<Approval>,
     /// Why the node does not vote for the proposal yet.
@@ -114,7 +124,7 @@ pub struct ProposalReport {
 
 /// An epoch record that has taken effect, in `axolotl_getEpochRecords`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PastChange {
+pub struct PastEpochChange {
     /// The epoch that the record began.
     pub epoch: Epoch,
     /// Height of the last block before that epoch.
@@ -122,10 +132,11 @@ pub struct PastChange {
     /// Timestamp of the block with which the record is stored, in seconds since 1970.
     pub timestamp: u64,
     /// Hash of the record.
-    pub record: Hash,
+    #[serde(rename = "record")]
+    pub record_hash: Hash,
     /// What the record changed, for people.
-    #[serde(deserialize_with = "crate::text::read")]
-    pub change: String,
+    #[serde(rename = "change", deserialize_with = "crate::text::read")]
+    pub change_description: String,
     /// Names of the owners, and the offline keys, that approved the record or the appointment that
     /// it anchors.
     pub approved_by: Vec<String>,

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{Notice, ZoneLoss};
+use super::{Notice, ZoneLossEffect};
 use crate::{Height, ids::NodeId};
 
 /// Code of the reason that a registry gives while it has just started, and does not know yet which
@@ -29,22 +29,24 @@ pub const UNFIT_OLD_COPY: &str = "unfit_old_copy";
 
 /// A halt of the chain: no block has become final for longer than the chain's timing explains.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Halt {
+#[schema(as = Halt)]
+pub struct ChainHalt {
     /// Height of the last final block.
     pub height: Height,
     /// Time without a new block.
-    pub seconds: u64,
+    #[serde(rename = "seconds")]
+    pub seconds_without_block: u64,
     /// The cause of the halt, and what to do about it. Only the registry gives advice, not a node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub advice: Option<Notice>,
 }
 
-impl fmt::Display for Halt {
+impl fmt::Display for ChainHalt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
             "the chain is halted at block {}, with no new block for {} s",
-            self.height, self.seconds
+            self.height, self.seconds_without_block
         )?;
         if let Some(advice) = &self.advice {
             write!(f, ": {advice}")?;
@@ -55,31 +57,37 @@ impl fmt::Display for Halt {
 
 /// Whether the registry can heal the chain, now and after the next failure.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Readiness {
+#[schema(as = Readiness)]
+pub struct HealingReadiness {
     /// Present while no blocks are finalised, whatever the cause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub halted: Option<Box<Halt>>,
+    pub halted: Option<Box<ChainHalt>>,
     /// Nodes at the head of the chain that have yet to report the latest epoch or proposal.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub lagging: Vec<NodeId>,
+    #[serde(rename = "lagging", default, skip_serializing_if = "Vec::is_empty")]
+    pub nodes_behind_on_epoch: Vec<NodeId>,
     /// Why healing is off or waits for an operator. Empty while healing works.
-    pub blocked: Vec<Notice>,
+    #[serde(rename = "blocked")]
+    pub healing_blocked_by: Vec<Notice>,
     /// The operations that the registry does not perform at present, each with its reason. Most
     /// reasons end without an operator's help.
-    pub refused: BTreeMap<String, Notice>,
+    #[serde(rename = "refused")]
+    pub refused_operations: BTreeMap<String, Notice>,
     /// What would follow from losing each voting validator, and from losing the smallest group of
     /// validators that would cost the quorum.
-    pub losses: Vec<NodeLoss>,
+    #[serde(rename = "losses")]
+    pub loss_forecasts: Vec<NodeLossForecast>,
 }
 
 /// What would happen if some validators were lost now, while the registry kept running.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct NodeLoss {
+#[schema(as = NodeLoss)]
+pub struct NodeLossForecast {
     /// The validators that are assumed to be lost.
-    pub nodes: Vec<NodeId>,
+    #[serde(rename = "nodes")]
+    pub assumed_lost_nodes: Vec<NodeId>,
     /// The effect of their loss on the chain.
-    pub loss: ZoneLoss,
+    pub loss: ZoneLossEffect,
     /// Why an operator would be needed, and what the registry cannot know in advance.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub reasons: Vec<Notice>,
+    #[serde(rename = "reasons", default, skip_serializing_if = "Vec::is_empty")]
+    pub operator_needed_reasons: Vec<Notice>,
 }

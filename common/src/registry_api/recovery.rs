@@ -68,16 +68,20 @@ pub struct RecoveryStatus {
     /// Ballot of the attempt: `<start of the registry>.<attempt>`.
     pub ballot: Option<String>,
     /// Number of validators of that epoch.
-    pub validators: usize,
+    #[serde(rename = "validators")]
+    pub validator_count: usize,
     /// Number of votes that finalise a block.
     pub quorum: usize,
     /// Number of validators that respond and still have their data directories.
-    pub survivors: usize,
+    #[serde(rename = "survivors")]
+    pub survivor_count: usize,
     /// Number of survivors that a safe recovery needs.
-    pub needed: usize,
+    #[serde(rename = "needed")]
+    pub required_survivors: usize,
     /// How many survivors may lie without making the recovery unsafe. Negative if there are too few
     /// survivors.
-    pub margin: i64,
+    #[serde(rename = "margin")]
+    pub tolerated_liars: i64,
     /// What the registry is doing or waiting for.
     pub summary: Notice,
     /// What an operator should do, if anything.

@@ -5,7 +5,8 @@ use utoipa::ToSchema;
 
 /// A node's use of CPU, memory and disk, and its performance, in its heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Resources {
+#[schema(as = Resources)]
+pub struct NodeResourceUsage {
     /// CPU use since the previous measurement, in per cent of one core: 200 is two whole cores.
     pub cpu_percent: u32,
     /// Resident memory of the node's process.
@@ -21,17 +22,18 @@ pub struct Resources {
     #[serde(default)]
     pub data_bytes: u64,
     /// Clients' reads since the previous measurement; absent if there were none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reads: Option<ReadLoad>,
+    #[serde(rename = "reads", default, skip_serializing_if = "Option::is_none")]
+    pub read_load: Option<ReadLoad>,
     /// Time from a block's proposal to its durable commit, over the last minute. Absent if votes
     /// decided no block in that time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub finality: Option<Finality>,
+    pub finality: Option<FinalityLatency>,
 }
 
 /// Time from when a node has a proposed block until the node has durably committed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Finality {
+#[schema(as = Finality)]
+pub struct FinalityLatency {
     /// Median, in milliseconds.
     pub p50_ms: u32,
     /// 99th percentile, in milliseconds.

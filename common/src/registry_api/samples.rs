@@ -7,7 +7,8 @@ use crate::ids::NodeId;
 
 /// How far back from now `GET /samples` reaches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub enum SampleRange {
+#[schema(as = SampleRange)]
+pub enum SampleTimeRange {
     /// Ten minutes.
     #[serde(rename = "10m")]
     TenMinutes,
@@ -26,20 +27,25 @@ pub enum SampleRange {
 /// Answer to `GET /samples`. All series have the same length and start with the oldest value. A
 /// value is `null` if nothing was reported in its interval.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct SamplesResponse {
+#[schema(as = SamplesResponse)]
+pub struct TimeSeriesResponse {
     /// Time of the first value, RFC 3339. It is never before the start of this registry process.
-    pub start: String,
+    #[serde(rename = "start")]
+    pub first_sample_time: String,
     /// The registry's current time, RFC 3339.
-    pub now: String,
+    #[serde(rename = "now")]
+    pub registry_time: String,
     /// Time between two values, in seconds.
-    pub step_s: u64,
+    #[serde(rename = "step_s")]
+    pub sample_interval_s: u64,
     /// The series of the chain as a whole.
     pub chain: ChainSeries,
     /// The series of the requested nodes.
     pub nodes: Vec<NodeSeries>,
     /// All nodes that have values in the range: first validators, then other running nodes, then
     /// nodes that have left.
-    pub available: Vec<NodeId>,
+    #[serde(rename = "available")]
+    pub nodes_with_samples: Vec<NodeId>,
 }
 
 /// Time series of the chain. Rates and waiting times are the median of what the validators report.
@@ -50,7 +56,8 @@ pub struct ChainSeries {
     /// Transactions per second.
     pub transactions_per_second: Vec<Option<f64>>,
     /// The lowest number of voting validators in each interval.
-    pub voting: Vec<Option<u64>>,
+    #[serde(rename = "voting")]
+    pub min_voting_validators: Vec<Option<u64>>,
     /// Longest time without a new block while transactions were pending, in milliseconds; 0 if none
     /// were pending.
     pub longest_wait_ms: Vec<Option<u64>>,
@@ -71,7 +78,8 @@ pub struct NodeSeries {
     /// The least free space in each interval on the disk with the data directory.
     pub disk_free_bytes: Vec<Option<u64>>,
     /// The highest number of executable transactions in the pool in each interval.
-    pub pending: Vec<Option<u64>>,
+    #[serde(rename = "pending")]
+    pub max_pending_transactions: Vec<Option<u64>>,
     /// Median time from a block's proposal to its commit.
     pub finality_p50_ms: Vec<Option<u64>>,
     /// The highest 99th percentile of the time from proposal to commit in each interval.

@@ -3,13 +3,15 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{ChangeReport, Halt, LatencyReport, Notice, ProposalFaultReport, VoteReport};
+use super::{
+    BlockProposalFaultReport, ChainHalt, LatencyReport, Notice, PendingRecordReport, VoteReport,
+};
 use crate::{
     crypto::PublicKey,
     forks::ForkSchedule,
     ids::{ChainRef, Epoch, Hash, Height, NodeId, Round, VolumeId},
     origin::Origin,
-    versions::Versions,
+    versions::SupportedVersions,
 };
 
 /// Answer to `GET /status` on a node's own HTTP port.
@@ -30,7 +32,7 @@ pub struct NodeSelfStatus {
     pub version: String,
     /// Versions of the protocol and of the data formats that the node supports.
     #[serde(default)]
-    pub versions: Versions,
+    pub versions: SupportedVersions,
     /// Chain id, once the genesis is known.
     pub chain_id: Option<u64>,
     /// Hash of the genesis document.
@@ -38,7 +40,8 @@ pub struct NodeSelfStatus {
     /// Height of the node's head block.
     pub height: Height,
     /// Hash of the head block.
-    pub head: Option<Hash>,
+    #[serde(rename = "head")]
+    pub head_hash: Option<Hash>,
     /// Epoch of the node's next block.
     pub epoch: Epoch,
     /// The Ethereum forks that are active or scheduled on the chain.
@@ -55,24 +58,28 @@ pub struct NodeSelfStatus {
     #[serde(default)]
     pub voting: bool,
     /// Why the node must never vote from this data directory. Absent if it may vote.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unfit: Option<Notice>,
+    #[serde(rename = "unfit", default, skip_serializing_if = "Option::is_none")]
+    pub unfit_reason: Option<Notice>,
     /// The node has irreversibly stopped voting in this epoch and all earlier ones.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub sealed: Option<Epoch>,
+    #[serde(rename = "sealed", default, skip_serializing_if = "Option::is_none")]
+    pub sealed_epoch: Option<Epoch>,
     /// Epoch of the planned record that waits to be included in a block, if there is one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub pending_epoch: Option<Epoch>,
+    #[serde(
+        rename = "pending_epoch",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub pending_record_epoch: Option<Epoch>,
     /// All planned records that wait to be included in a block.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub changes: Vec<ChangeReport>,
+    #[serde(rename = "changes", default, skip_serializing_if = "Vec::is_empty")]
+    pub pending_records: Vec<PendingRecordReport>,
     /// Keys of the validators that this process saw sign two conflicting messages. Includes the
     /// authority key if that signed two records with the same number.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub misbehaving: Vec<PublicKey>,
+    #[serde(rename = "misbehaving", default, skip_serializing_if = "Vec::is_empty")]
+    pub equivocators: Vec<PublicKey>,
     /// Block proposals that this process could not vote for, by proposer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub proposal_faults: Vec<ProposalFaultReport>,
+    pub proposal_faults: Vec<BlockProposalFaultReport>,
     /// Height of the genesis block; omitted when 0.
     #[serde(default, skip_serializing_if = "Origin::is_zero")]
     pub origin: Origin,
@@ -92,11 +99,13 @@ pub struct NodeSelfStatus {
     pub ready: bool,
     /// Present while this node gets no new blocks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub halted: Option<Box<Halt>>,
+    pub halted: Option<Box<ChainHalt>>,
     /// Number of connected peers.
-    pub peers: usize,
+    #[serde(rename = "peers")]
+    pub peer_count: usize,
     /// Keys of peers that answered a ping within 5 s.
-    pub reachable: Vec<PublicKey>,
+    #[serde(rename = "reachable")]
+    pub reachable_peers: Vec<PublicKey>,
     /// Number of transactions in the node's pool.
     pub tx_pool_size: usize,
     /// Time since the node last committed a block by votes rather than by sync; `null` if it has
@@ -115,7 +124,7 @@ impl NodeSelfStatus {
     pub fn chain(&self) -> Option<ChainRef> {
         Some(ChainRef {
             id: self.chain_id?.into(),
-            genesis: self.genesis_hash?,
+            genesis_hash: self.genesis_hash?,
         })
     }
 }

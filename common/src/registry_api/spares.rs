@@ -10,7 +10,9 @@ pub const MAX_SPARES: u8 = 16;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SpareStatus {
     /// Desired number of spares (`SPARE_NODES`).
-    pub target: usize,
+    #[serde(rename = "target")]
+    pub desired_count: usize,
     /// Number of synced nodes that could replace a validator now.
-    pub ready: usize,
+    #[serde(rename = "ready")]
+    pub ready_count: usize,
 }

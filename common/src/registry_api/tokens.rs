@@ -36,7 +36,8 @@ pub struct TokensResponse {
     /// ID of the token with which any node may connect.
     pub join_token: Option<TokenId>,
     /// The tokens with which a node may become a validator.
-    pub validators: Vec<TokenStatus>,
+    #[serde(rename = "validators")]
+    pub validator_tokens: Vec<TokenStatus>,
 }
 
 /// A token with which one node may become a validator.

@@ -31,8 +31,8 @@ pub struct UpgradeRequest {
     pub max_unavailable: usize,
     /// Whether the chain may stop while a validator is restarted. A chain with three or fewer
     /// validators cannot be upgraded otherwise.
-    #[serde(default)]
-    pub allow_stop: bool,
+    #[serde(rename = "allow_stop", default)]
+    pub allow_chain_halt: bool,
     /// Seconds within which an upgraded node must vote. Raise it if the release converts much data.
     #[serde(default = "default_node_timeout_s")]
     #[schema(minimum = 5, maximum = 86400)]
@@ -114,9 +114,11 @@ pub struct UpgradeStatus {
     /// Phase of the upgrade.
     pub phase: UpgradePhase,
     /// Number of nodes that run the release.
-    pub upgraded: usize,
+    #[serde(rename = "upgraded")]
+    pub upgraded_count: usize,
     /// Number of nodes that the registry runs.
-    pub nodes: usize,
+    #[serde(rename = "nodes")]
+    pub managed_node_count: usize,
     /// The node that is being restarted, or that must vote for a while before the next node is
     /// restarted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -131,8 +133,8 @@ impl fmt::Display for UpgradeStatus {
         let Self {
             release,
             phase,
-            upgraded,
-            nodes,
+            upgraded_count: upgraded,
+            managed_node_count: nodes,
             ..
         } = self;
 

@@ -32,18 +32,23 @@ pub struct VoteReport {
     pub height: Height,
     /// Age of the validator's last vote. If none has arrived since the node started to watch, the
     /// time since then.
-    pub age_ms: u64,
+    #[serde(rename = "age_ms")]
+    pub last_vote_age_ms: u64,
     /// For how long other validators' votes for greater heights have arrived without any from this
     /// validator. Absent while the validator keeps up.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub missing_ms: Option<u64>,
+    #[serde(
+        rename = "missing_ms",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub votes_missing_for_ms: Option<u64>,
 }
 
 impl VoteReport {
     /// Returns whether the reporting node, whose head is at `head`, considers the validator silent.
     pub fn is_silent(&self, head: Height) -> bool {
         let is_missing_too_long = self
-            .missing_ms
+            .votes_missing_for_ms
             .is_some_and(|ms| Duration::from_millis(ms) >= SILENT_AFTER);
         let heights_behind = head.0.saturating_sub(self.height.0);
         is_missing_too_long && heights_behind >= SILENT_HEIGHTS
@@ -61,52 +66,56 @@ pub struct LatencyReport {
     pub round_trip_us: Option<u64>,
     /// Median time from the arrival of the last leader's proposals to that of the validator's
     /// prevotes, in microseconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub vote_us: Option<u64>,
+    #[serde(rename = "vote_us", default, skip_serializing_if = "Option::is_none")]
+    pub median_prevote_delay_us: Option<u64>,
 }
 
 /// Counts of one validator's block proposals that a node could not vote for, since the node's
 /// process started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ProposalFaultReport {
+#[schema(as = ProposalFaultReport)]
+pub struct BlockProposalFaultReport {
     /// Key of the proposer.
     pub validator: PublicKey,
     /// Number of invalid blocks.
-    pub invalid: u64,
+    #[serde(rename = "invalid")]
+    pub invalid_blocks: u64,
     /// Number of blocks whose execution did not end within their round.
     pub not_in_time: u64,
     /// Number of blocks that the proposer signed, but whose contents did not arrive within their
     /// round.
-    #[serde(default)]
-    pub withheld: u64,
+    #[serde(rename = "withheld", default)]
+    pub withheld_blocks: u64,
 }
 
 /// Faults that other validators report in one node's block proposals. Each count is the highest
 /// that any of them reports. The counts prove nothing: a reporter may lie, and a slow reporter
 /// considers others slow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ProposalFaults {
+#[schema(as = ProposalFaults)]
+pub struct ReportedBlockProposalFaults {
     /// Number of invalid blocks.
-    pub invalid: u64,
+    #[serde(rename = "invalid")]
+    pub invalid_blocks: u64,
     /// Number of blocks whose execution did not end within their round.
     pub not_in_time: u64,
     /// Number of signed blocks whose contents did not arrive within their round.
-    #[serde(default)]
-    pub withheld: u64,
+    #[serde(rename = "withheld", default)]
+    pub withheld_blocks: u64,
     /// Validators that report any fault.
     pub reporters: Vec<NodeId>,
 }
 
-impl fmt::Display for ProposalFaults {
+impl fmt::Display for ReportedBlockProposalFaults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let reporters: Vec<&str> = self.reporters.iter().map(NodeId::as_str).collect();
         write!(
             f,
             "proposed {} invalid blocks, {} that were not executed in time and {} whose contents did not \
              arrive, reported by {}",
-            self.invalid,
+            self.invalid_blocks,
             self.not_in_time,
-            self.withheld,
+            self.withheld_blocks,
             reporters.join(", ")
         )
     }
@@ -143,7 +152,8 @@ impl fmt::Display for SymptomCode {
 
 /// A fault that a node has although its heartbeats arrive on time, and the evidence for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Symptom {
+#[schema(as = Symptom)]
+pub struct NodeSymptom {
     /// Code of the fault.
     pub code: SymptomCode,
     /// The fault as text, for people.
@@ -154,7 +164,8 @@ pub struct Symptom {
     pub height: Height,
     /// With `not_voting`, the age of the last vote. With `equivocating`, the time since the
     /// conflict was reported.
-    pub age_ms: u64,
+    #[serde(rename = "age_ms")]
+    pub last_vote_age_ms: u64,
     /// Validators that report the fault.
     pub reporters: Vec<NodeId>,
 }
@@ -178,8 +189,8 @@ mod tests {
             let report = VoteReport {
                 validator: PublicKey([1; 32]),
                 height: Height(height),
-                age_ms: 60_000,
-                missing_ms,
+                last_vote_age_ms: 60_000,
+                votes_missing_for_ms: missing_ms,
             };
             assert_eq!(report.is_silent(Height(head)), silent, "{report:?}, {head}");
         }

@@ -11,7 +11,8 @@ use crate::{ids::NodeId, zone::Zone};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZonesStatus {
     /// How many zones may fail at the same time, in any combination, without halting the chain.
-    pub tolerated: usize,
+    #[serde(rename = "tolerated")]
+    pub tolerated_zone_failures: usize,
     /// The zones that have validators, ordered by name. All validators without a zone count as one
     /// zone, since they may fail together.
     pub zones: Vec<ZoneStatus>,
@@ -28,16 +29,17 @@ pub struct ZoneStatus {
     #[serde(rename = "left")]
     pub voters_outside: usize,
     /// The effect of the zone's loss on the chain.
-    pub loss: ZoneLoss,
+    pub loss: ZoneLossEffect,
     /// Why an operator would be needed, and what the registry cannot know in advance.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub reasons: Vec<Notice>,
+    #[serde(rename = "reasons", default, skip_serializing_if = "Vec::is_empty")]
+    pub operator_needed_reasons: Vec<Notice>,
 }
 
 /// The effect on the chain of losing a zone or some validators, from the mildest to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum ZoneLoss {
+#[schema(as = ZoneLoss)]
+pub enum ZoneLossEffect {
     /// Blocks continue without a break. The lost validators are replaced, unless `reasons` says
     /// otherwise.
     Replacement,
@@ -47,7 +49,7 @@ pub enum ZoneLoss {
     Stop,
 }
 
-impl ZoneLoss {
+impl ZoneLossEffect {
     /// Returns the stable name, as in JSON.
     pub const fn code(self) -> &'static str {
         match self {

@@ -6,7 +6,7 @@ use crate::{
 
 const CHAIN: ChainRef = ChainRef {
     id: ChainId(7),
-    genesis: Hash([0xaa; 32]),
+    genesis_hash: Hash([0xaa; 32]),
 };
 
 fn record(number: u64) -> EpochRecord {
@@ -32,10 +32,12 @@ fn short_forms_of_records_and_directives_match_their_golden_bytes() {
     assert_eq!(short, golden(&kind, &record.sign_bytes(&CHAIN)));
     assert_eq!(short.len(), 97);
     assert_eq!(
-        ShortForm::parse(&short).unwrap().digest,
+        ShortSigningPayload::parse(&short)
+            .unwrap()
+            .full_payload_digest,
         record.hash(&CHAIN)
     );
-    assert_eq!(ShortForm::parse(&[short, vec![0]].concat()), None);
+    assert_eq!(ShortSigningPayload::parse(&[short, vec![0]].concat()), None);
 
     let probe = directive(5, Directive::Probe);
     assert_eq!(
@@ -48,11 +50,11 @@ fn short_forms_of_records_and_directives_match_their_golden_bytes() {
 fn a_long_or_short_form_signature_verifies_only_for_the_signed_message() {
     let key = KeyPair::from_seed(&[9; 32]);
     let elsewhere = ChainRef {
-        genesis: Hash([0xbb; 32]),
+        genesis_hash: Hash([0xbb; 32]),
         ..CHAIN
     };
     let other_content = EpochRecord {
-        succeeds: Hash([1; 32]),
+        predecessor_hash: Hash([1; 32]),
         ..record(5)
     };
     let all = [
@@ -78,10 +80,10 @@ fn a_long_or_short_form_signature_verifies_only_for_the_signed_message() {
 #[test]
 fn a_signature_over_a_short_form_with_the_wrong_record_number_is_invalid() {
     let key = KeyPair::from_seed(&[9; 32]);
-    let lie = ShortForm {
-        subject: ShortFormSubject::Record(CHAIN),
-        number: 6,
-        digest: record(5).hash(&CHAIN),
+    let lie = ShortSigningPayload {
+        subject: SignedMessageSubject::Record(CHAIN),
+        message_number: 6,
+        full_payload_digest: record(5).hash(&CHAIN),
     };
     let signature = key.sign(&sign_bytes(domain::SHORT, &lie));
     for number in [5, 6] {

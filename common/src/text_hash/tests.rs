@@ -30,7 +30,7 @@ fn a_changed_suffix_or_midstate_changes_the_hash_and_an_impossible_one_is_refuse
     assert_ne!(beginning.hash_with(&text[151..]), expected);
     assert_ne!(beginning.hash_with(b""), expected);
     let mut other = beginning.clone();
-    other.state[3] ^= 1;
+    other.sha256_state[3] ^= 1;
     assert_ne!(other.hash_with(&text[150..]), expected);
     other = beginning.clone();
     other.hashed_bytes += 64;

@@ -308,8 +308,8 @@ impl Theft {
         let loses = (0..chain.places.len()).filter(|node| has(change.loses, *node));
         let is_free = |node: &usize| change.is_approved || !chain.places[*node].votes();
         let seats = MovedSeats {
-            gained: change.gained(),
-            lost: change.lost(),
+            gained_count: change.gained(),
+            lost_count: change.lost(),
             lost_with_approval: loses.clone().filter(|_| change.is_approved).count(),
             // The thief's nodes and dead keys are silent.
             lost_and_replaceable: loses.filter(is_free).count() + usize::from(change.frees),

@@ -40,9 +40,14 @@ fn main() {
     let started = Instant::now();
     let file = serde_json::to_vec(&receipt_proof(&chain, (EPOCHS + 1, 1), None)).unwrap();
     let (served, started) = (started.elapsed(), Instant::now());
-    let receipt = verify(&ReceiptProof::parse(&file).unwrap(), Some(id.genesis), None).unwrap();
+    let receipt = verify(
+        &ReceiptProof::parse(&file).unwrap(),
+        Some(id.genesis_hash),
+        None,
+    )
+    .unwrap();
     let verified = started.elapsed();
-    let epochs = receipt.finality.unwrap().changes.len();
+    let epochs = receipt.finality_evidence.unwrap().epoch_changes.len();
     println!(
         "{epochs} epochs, {} bytes: served in {served:.0?}, parsed and verified in {verified:.0?}",
         file.len()

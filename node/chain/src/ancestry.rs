@@ -10,7 +10,7 @@ use std::{
 };
 
 use alloy_primitives::{Address, B256, Bytes};
-use axolotl_common::{BlockProof, Hash, Height, ValidatorSet};
+use axolotl_common::{FinalityProof, Hash, Height, ValidatorSet};
 use axolotl_ledger::{Block, BlockError, ChainSpec, Cores, Receipt, Transaction, Tx};
 
 use super::{
@@ -39,7 +39,7 @@ pub(super) enum CertificateVerification {
 
 /// The lowest of a run of verified blocks. The next older block must be its parent.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LowestBlock {
+pub(super) struct LowestVerifiedBlock {
     pub(super) height: Height,
     pub(super) parent_hash: B256,
 }
@@ -53,9 +53,9 @@ pub(super) struct AncestryVerifier {
     /// Heights of the blocks that begin epochs. The [`EpochFollower`] has verified their proofs.
     epoch_block_heights: Vec<u64>,
     cores: Cores,
-    certificates: CertificateVerification,
+    certificates_to_verify: CertificateVerification,
     /// Whether the sender of every transaction is recovered from its signature.
-    with_senders: bool,
+    recovers_senders: bool,
 }
 
 /// An old block that is proven to belong to this chain.
@@ -68,7 +68,7 @@ pub(super) struct VerifiedOldBlock {
     /// The encoded block, to be written to the block log. `None` if the log already holds the block
     /// with its receipts.
     pub(super) bytes_to_log: Option<Bytes>,
-    pub(super) proof: BlockProof,
+    pub(super) proof: FinalityProof,
     /// `None` if the source did not have the receipts.
     pub(super) receipts: Option<Vec<Receipt>>,
 }
@@ -86,21 +86,21 @@ impl AncestryVerifier {
             spec,
             epoch_block_heights: Vec::new(),
             cores: Cores::available(),
-            certificates,
-            with_senders: false,
+            certificates_to_verify: certificates,
+            recovers_senders: false,
         }
     }
 
     /// Sets whether the sender of every transaction is recovered, which the address index needs.
     pub(super) fn with_senders(self, with_senders: bool) -> Self {
         Self {
-            with_senders,
+            recovers_senders: with_senders,
             ..self
         }
     }
 
     pub(super) fn certificates(&self) -> CertificateVerification {
-        self.certificates
+        self.certificates_to_verify
     }
 
     /// Returns the height of the highest known block that begins an epoch.
@@ -139,10 +139,10 @@ impl AncestryVerifier {
     /// [`StorageError::Repair`] if a block does not belong to this chain, or its proof is invalid.
     pub(super) fn verify(
         &self,
-        mut lowest: LowestBlock,
+        mut lowest: LowestVerifiedBlock,
         blocks: &[UnverifiedBlock],
-        local_proof: &(dyn Fn(Height) -> Option<BlockProof> + Sync),
-    ) -> Result<(Vec<VerifiedOldBlock>, LowestBlock), StorageError> {
+        local_proof: &(dyn Fn(Height) -> Option<FinalityProof> + Sync),
+    ) -> Result<(Vec<VerifiedOldBlock>, LowestVerifiedBlock), StorageError> {
         let top = lowest.height;
         let descending_heights = (1..).map(|depth| Height(top.0.saturating_sub(depth)));
         let newest_first: Vec<_> = descending_heights.zip(blocks.iter().rev()).collect();
@@ -156,9 +156,9 @@ impl AncestryVerifier {
         let total_bytes = blocks.iter().map(|received| received.block.len()).sum();
         let cores = self.cores.for_work(total_bytes, BYTES_PER_CORE);
         let outcomes = cores.map(&newest_first, |(height, received)| {
-            let verify_signatures = self.certificates == CertificateVerification::All
+            let verify_signatures = self.certificates_to_verify == CertificateVerification::All
                 || height.0 % stride == sampled_remainder;
-            let block = decode_final_block(&self.spec, &received.block, self.with_senders)?;
+            let block = decode_final_block(&self.spec, &received.block, self.recovers_senders)?;
             let hash = block.hash();
             let checked = self.check_block(
                 *height,
@@ -183,7 +183,7 @@ impl AncestryVerifier {
             }
             let verified = checked.map_err(refused)?;
 
-            lowest = LowestBlock {
+            lowest = LowestVerifiedBlock {
                 height,
                 parent_hash: verified.block.header.parent_hash,
             };
@@ -199,7 +199,7 @@ impl AncestryVerifier {
         block: Block,
         hash: B256,
         received: &UnverifiedBlock,
-        local_proof: &dyn Fn(Height) -> Option<BlockProof>,
+        local_proof: &dyn Fn(Height) -> Option<FinalityProof>,
         verify_signatures: bool,
     ) -> Result<VerifiedOldBlock, RepairFault> {
         if block.header.number != height.0 {
@@ -229,7 +229,7 @@ impl AncestryVerifier {
 
         Ok(VerifiedOldBlock {
             receipts: received.verified_receipts(&block)?,
-            has_senders: self.with_senders,
+            has_senders: self.recovers_senders,
             block,
             hash,
             bytes_to_log: Some(received.block.clone()),
@@ -241,7 +241,7 @@ impl AncestryVerifier {
     /// an epoch are always verified.
     fn check_proof(
         &self,
-        proof: &BlockProof,
+        proof: &FinalityProof,
         begins_epoch: bool,
         verify_signatures: bool,
     ) -> Result<(), RepairFault> {
@@ -255,14 +255,14 @@ impl AncestryVerifier {
             .ok_or(RepairFault::OtherProof)?;
 
         match proof {
-            BlockProof::Certificate(certificate) => {
+            FinalityProof::Certificate(certificate) => {
                 if verify_signatures || begins_epoch {
                     certificate.verify(&self.spec.chain, validators)?;
                 } else {
                     certificate.check_signers(validators)?;
                 }
             }
-            BlockProof::Record(signed) => {
+            FinalityProof::Record(signed) => {
                 // Following the epochs has already shown that one begins at this block, so only the
                 // authority's signature on the adopting record is left to check.
                 let known_sets = self.validator_sets.iter().map(|(_, set)| set);

@@ -3,7 +3,7 @@
 
 use alloy_primitives::B256;
 use axolotl_common::{
-    BlockProof, CommitCertificate, Height, SignedRecord, certificate::CertificateError,
+    CommitCertificate, FinalityProof, Height, SignedRecord, certificate::CertificateError,
     recovery::RecordRejection,
 };
 use axolotl_ledger::{
@@ -11,7 +11,7 @@ use axolotl_ledger::{
 };
 
 use crate::{
-    Chain, FatalFault, RawBlock, RecordActivation, RecordError, ReplayError, StorageError,
+    Chain, FatalFault, RawBlock, RecordActivation, RecordActivationError, ReplayError, StorageError,
 };
 
 /// Why a block was not imported. The source of the block is at fault.
@@ -21,42 +21,42 @@ pub enum ImportRejection {
     #[error("a gap before height {0}")]
     Gap(Height),
     /// A record that precedes or adopts the block is not valid on this chain.
-    #[error("a record of block {height}: {why}")]
+    #[error("a record of block {height}: {cause}")]
     Record {
         /// Height of the block.
         height: Height,
         /// Fault of the record.
-        why: RecordRejection,
+        cause: RecordRejection,
     },
     /// The record that should make the block final does not adopt it.
     #[error("the record of block {0} does not adopt it")]
     NotAdopted(Height),
     /// The certificate is not valid.
-    #[error("certificate of height {height}: {why}")]
+    #[error("certificate of height {height}: {cause}")]
     Certificate {
         /// Height of the block.
         height: Height,
         /// Fault of the certificate.
-        why: CertificateError,
+        cause: CertificateError,
     },
     /// The certificate is for another block.
     #[error("block and certificate of height {0} differ")]
     OtherBlock(Height),
     /// The bytes are not a block.
-    #[error("block of height {height}: {why}")]
+    #[error("block of height {height}: {cause}")]
     Undecodable {
         /// Height that the certificate names.
         height: Height,
         /// Cause.
-        why: Box<BlockError>,
+        cause: Box<BlockError>,
     },
     /// The block is invalid.
-    #[error("block of height {height}: invalid block: {why}")]
+    #[error("block of height {height}: invalid block: {cause}")]
     Invalid {
         /// Height that the certificate names.
         height: Height,
         /// Cause.
-        why: Box<InvalidBlock>,
+        cause: Box<InvalidBlock>,
     },
 }
 
@@ -95,15 +95,15 @@ impl BlockImporter<'_> {
             return Ok(Err(ImportRejection::Gap(height)));
         }
 
-        for signed in &raw.records {
+        for signed in &raw.epoch_records {
             if let Err(rejection) = self.apply_record(height, signed, None)? {
                 return Ok(Err(rejection));
             }
         }
 
         match &raw.proof {
-            BlockProof::Certificate(certificate) => self.apply_decided(certificate, execute),
-            BlockProof::Record(signed) => {
+            FinalityProof::Certificate(certificate) => self.apply_decided(certificate, execute),
+            FinalityProof::Record(signed) => {
                 // A record can be accepted without adopting this block, for example because it is
                 // already in force. Only a tip that has moved shows that the block was applied.
                 let outcome = self.apply_record(height, signed, Some(&raw.block))?;
@@ -141,8 +141,10 @@ impl BlockImporter<'_> {
                 adopted: Some(stored),
             }) => Ok(Ok(stored.block.transactions.clone())),
             Ok(_) => Ok(Ok(Vec::new())),
-            Err(RecordError::Rejected(why)) => Ok(Err(ImportRejection::Record { height, why })),
-            Err(RecordError::Storage(error)) => Err(error),
+            Err(RecordActivationError::Rejected(why)) => {
+                Ok(Err(ImportRejection::Record { height, cause: why }))
+            }
+            Err(RecordActivationError::Storage(error)) => Err(error),
         }
     }
 
@@ -156,7 +158,7 @@ impl BlockImporter<'_> {
         let proven_hash = B256::from(certificate.block.0);
         let spec = self.chain.spec();
         if let Err(why) = certificate.verify(&spec.chain, &self.chain.tip().validators) {
-            return Ok(Err(ImportRejection::Certificate { height, why }));
+            return Ok(Err(ImportRejection::Certificate { height, cause: why }));
         }
 
         let execution_result = match execute(&proven_hash) {
@@ -164,7 +166,7 @@ impl BlockImporter<'_> {
             Err(why) => {
                 return Ok(Err(ImportRejection::Undecodable {
                     height,
-                    why: why.into(),
+                    cause: why.into(),
                 }));
             }
         };
@@ -176,7 +178,7 @@ impl BlockImporter<'_> {
             Err(ExecutionError::Invalid(why)) => {
                 return Ok(Err(ImportRejection::Invalid {
                     height,
-                    why: why.into(),
+                    cause: why.into(),
                 }));
             }
             Err(ExecutionError::State(error)) => return Err(error.into()),

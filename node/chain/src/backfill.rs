@@ -17,7 +17,7 @@ use axolotl_storage::{
 
 use super::{
     Chain, SharedChainState, StorageError, UnverifiedBlock,
-    ancestry::{AncestryVerifier, CertificateVerification, LowestBlock, VerifiedOldBlock},
+    ancestry::{AncestryVerifier, CertificateVerification, LowestVerifiedBlock, VerifiedOldBlock},
     error::RepairFault,
     follow::{EpochFollower, begins_epoch},
     priority::at_low_priority,
@@ -36,7 +36,7 @@ pub struct Backfill {
     chain: Chain,
     ancestry: AncestryVerifier,
     /// The chain's oldest block, as this backfill last read or wrote it.
-    oldest: LowestBlock,
+    oldest_block: LowestVerifiedBlock,
     /// The verified blocks directly below the oldest block that are not written yet, newest first.
     unwritten_blocks: Vec<VerifiedOldBlock>,
 }
@@ -87,7 +87,7 @@ impl Backfill {
         let height = chain.oldest_block();
         let parent_hash = parent_hash_of(&chain.shared, height)?;
         Ok(Self {
-            oldest: LowestBlock {
+            oldest_block: LowestVerifiedBlock {
                 height,
                 parent_hash,
             },
@@ -129,7 +129,7 @@ impl Backfill {
                 break;
             };
 
-            lowest = LowestBlock {
+            lowest = LowestVerifiedBlock {
                 height,
                 parent_hash: stored.block.header.parent_hash,
             };
@@ -163,11 +163,11 @@ impl Backfill {
     /// Returns `None` if the chain holds all blocks from `floor` on, or if another state sync or
     /// pruning has moved the chain's oldest block, which ends this backfill.
     pub fn heights_to_fetch(&self, max_blocks: u64, floor: Height) -> Option<RangeInclusive<u64>> {
-        if self.chain.oldest_block() != self.oldest.height {
+        if self.chain.oldest_block() != self.oldest_block.height {
             return None;
         }
 
-        let last = self.oldest.height.0.checked_sub(1)?;
+        let last = self.oldest_block.height.0.checked_sub(1)?;
         let Height(floor) = floor.max(self.chain.origin().first_block());
         if last < floor {
             return None;
@@ -184,11 +184,11 @@ impl Backfill {
     }
 
     /// Returns the lowest block that is either held, or verified and waiting to be written.
-    fn lowest_verified(&self) -> LowestBlock {
+    fn lowest_verified(&self) -> LowestVerifiedBlock {
         let Some(unwritten) = self.unwritten_blocks.last() else {
-            return self.oldest;
+            return self.oldest_block;
         };
-        LowestBlock {
+        LowestVerifiedBlock {
             height: Height(unwritten.block.header.number),
             parent_hash: unwritten.block.header.parent_hash,
         }
@@ -227,13 +227,13 @@ impl Backfill {
 
         let were_added = add_older_blocks(
             &self.chain.shared,
-            self.oldest.height,
+            self.oldest_block.height,
             new_oldest.height,
             &blocks,
             self.ancestry.certificates(),
         )?;
         if were_added {
-            self.oldest = new_oldest;
+            self.oldest_block = new_oldest;
         }
         Ok(were_added)
     }

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use axolotl_common::BlockProof;
+use axolotl_common::FinalityProof;
 use axolotl_ledger::failures::Failure;
 
 use super::StoredBlock;
@@ -42,7 +42,7 @@ fn approximate_bytes(stored: &StoredBlock) -> usize {
         .flat_map(|receipt| &receipt.failure)
         .map(Failure::size)
         .sum();
-    let proof_bytes = stored.proof.as_ref().map_or(0, BlockProof::size);
+    let proof_bytes = stored.proof.as_ref().map_or(0, FinalityProof::size);
     let receipt_bytes = stored.receipts.len() * RECEIPT_BYTES;
 
     BLOCK_BYTES + proof_bytes + failure_bytes + transaction_bytes + log_bytes + receipt_bytes

@@ -4,7 +4,7 @@
 //! verifying the signatures. An invalid certificate counts as damage, so that the block is
 //! [repaired](crate::repair) from another source.
 
-use axolotl_common::{BlockProof, ValidatorSet};
+use axolotl_common::{FinalityProof, ValidatorSet};
 use axolotl_ledger::read_header;
 use axolotl_storage::block_log::RecordFault;
 
@@ -30,7 +30,11 @@ impl<'a> StoredProofVerifier<'a> {
     /// # Errors
     /// [`StorageError::Damaged`] if the proof is invalid, or the block that began its epoch is
     /// damaged.
-    pub(super) fn verify(&mut self, block: &[u8], proof: &BlockProof) -> Result<(), StorageError> {
+    pub(super) fn verify(
+        &mut self,
+        block: &[u8],
+        proof: &FinalityProof,
+    ) -> Result<(), StorageError> {
         let chain = self.chain;
         let height = proof.height();
 
@@ -56,7 +60,7 @@ impl<'a> StoredProofVerifier<'a> {
             .verify(&chain.spec().chain, validators)
             .map_err(|why| StorageError::Damaged {
                 height,
-                position: 0,
+                block_log_offset: 0,
                 why: RecordFault::Certificate(why),
             });
         chain.shared.note_if_damaged(result)

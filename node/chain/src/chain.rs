@@ -17,9 +17,9 @@ use axolotl_storage::block_log::BlockRecord;
 use tokio::sync::watch;
 
 use super::{
-    BlockImporter, ChainIndexes, ChainMetrics, ChainStats, Checkpoints, EpochHistory, GenesisState,
-    Head, RawBlock, RecoveryRecords, Repairs, ReplayProgress, SharedChainState, SnapshotFiles,
-    StateSync, StateUnavailable, StorageError, StorageOptions, StoredBlock,
+    BlockImporter, BlockRepairs, ChainIndexes, ChainMetrics, ChainStats, CheckpointScheduler,
+    EpochHistory, GenesisState, Head, RawBlock, RecoveryRecords, ReplayProgress, SharedChainState,
+    SnapshotFiles, StateSync, StateUnavailable, StorageError, StorageOptions, StoredBlock,
     certificates::StoredProofVerifier, open,
 };
 
@@ -305,7 +305,7 @@ impl Chain {
     /// because a failed store ends the process elsewhere.
     pub fn has_fixed_administrators(&self) -> bool {
         let head = self.head();
-        if !self.params_above(&head).permissions {
+        if !self.params_above(&head).requires_account_roles {
             return false;
         }
 
@@ -363,7 +363,10 @@ impl Chain {
 
         let head = self.head().height();
         if height > head {
-            return Err(StateUnavailable::Future { height, head });
+            return Err(StateUnavailable::Future {
+                requested_height: height,
+                head,
+            });
         }
 
         let oldest = self.oldest_state();
@@ -372,11 +375,14 @@ impl Chain {
             // be gone even if this node had started earlier.
             let first = self.first_state();
             if oldest <= first {
-                return Err(StateUnavailable::NeverHeld { height, first });
+                return Err(StateUnavailable::NeverHeld {
+                    requested_height: height,
+                    first_held_state: first,
+                });
             }
             return Err(StateUnavailable::Pruned {
-                height,
-                oldest,
+                requested_height: height,
+                oldest_kept_state: oldest,
                 head,
             });
         }
@@ -510,11 +516,11 @@ impl Chain {
         let overlay = self.shared.layers.active_size();
         let (cached_blocks, cached_bytes) = self.shared.block_cache.lock().usage();
         ChainStats {
-            head: self.head().header.number,
-            checkpoint: self.shared.checkpointer.lock().height(),
+            head_height: self.head().header.number,
+            checkpoint_height: self.shared.checkpointer.lock().height(),
             overlay_blocks: overlay.blocks,
             overlay_bytes: overlay.bytes,
-            oldest_state: self.oldest_state().0,
+            oldest_state_height: self.oldest_state().0,
             cached_blocks,
             cached_bytes,
             block_log_bytes: self.shared.block_log.total_bytes(),
@@ -522,7 +528,7 @@ impl Chain {
     }
 
     /// Returns the part that writes checkpoints.
-    pub fn checkpoints(&self) -> Checkpoints<'_> {
+    pub fn checkpoints(&self) -> CheckpointScheduler<'_> {
         self.shared.checkpoints()
     }
 
@@ -549,8 +555,8 @@ impl Chain {
     }
 
     /// Returns the part that tracks damage and repairs blocks.
-    pub fn repairs(&self) -> Repairs<'_> {
-        Repairs { chain: self }
+    pub fn repairs(&self) -> BlockRepairs<'_> {
+        BlockRepairs { chain: self }
     }
 
     /// Returns the part that exports and imports snapshot files.

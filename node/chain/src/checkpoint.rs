@@ -18,7 +18,7 @@ use axolotl_storage::{
 
 use super::{
     CpuBudget, FatalFault, SharedChainState, StorageError, StorageOptions,
-    layers::{Layers, OverlaySize},
+    layers::{LayeredState, OverlaySize},
     priority::at_low_priority,
 };
 
@@ -37,11 +37,11 @@ type WriterThread = JoinHandle<Result<(), StorageError>>;
 pub(super) struct Checkpointer {
     writer_thread: Option<WriterThread>,
     /// The writer thread pauses between slices of work until this sender is dropped.
-    pacing_sender: Option<mpsc::SyncSender<()>>,
+    write_throttle: Option<mpsc::SyncSender<()>>,
     /// Start of the current checkpoint interval.
     interval_started_at: Instant,
     /// Height of the checkpoint that was started last.
-    height: u64,
+    last_checkpoint_height: u64,
     /// Whether a new checkpoint is needed at once, for example by a joiner.
     is_checkpoint_requested: bool,
     /// When a checkpoint was last granted to joiners, and at which height.
@@ -63,9 +63,9 @@ impl Checkpointer {
 
         Self {
             writer_thread: None,
-            pacing_sender: None,
+            write_throttle: None,
             interval_started_at: Instant::now(),
-            height,
+            last_checkpoint_height: height,
             is_checkpoint_requested: false,
             last_checkpoint_for_joiners: None,
             overlay_due_percent,
@@ -100,12 +100,12 @@ impl Checkpointer {
 
     /// Lets the checkpoint that is being written finish without pauses.
     pub(super) fn stop_pacing(&mut self) {
-        self.pacing_sender = None;
+        self.write_throttle = None;
     }
 
     /// Returns the height of the checkpoint that was started last.
     pub(super) fn height(&self) -> u64 {
-        self.height
+        self.last_checkpoint_height
     }
 
     /// Returns whether no checkpoint is being written.
@@ -117,7 +117,7 @@ impl Checkpointer {
 
     /// Notes a new checkpoint at this height, and starts a full interval.
     pub(super) fn note_checkpoint(&mut self, height: u64) {
-        self.height = height;
+        self.last_checkpoint_height = height;
         self.interval_started_at = Instant::now();
         self.is_checkpoint_requested = false;
         self.interval_due_percent = 100;
@@ -148,7 +148,7 @@ impl Checkpointer {
         let due_at_bytes = overlay_limit_bytes / 100 * self.overlay_due_percent;
         let due_after = options.checkpoint_interval / 100 * self.interval_due_percent;
         self.is_checkpoint_requested
-            || overlay.blocks >= options.checkpoint_blocks
+            || overlay.blocks >= options.blocks_per_checkpoint
             || overlay.bytes >= due_at_bytes
             || self.interval_started_at.elapsed() >= due_after
     }
@@ -181,11 +181,11 @@ impl Drop for Checkpointer {
 /// Decides when a checkpoint is due, and writes it. Returned by
 /// [`Chain::checkpoints`](crate::Chain::checkpoints).
 #[derive(Clone, Copy, Debug)]
-pub struct Checkpoints<'a> {
+pub struct CheckpointScheduler<'a> {
     pub(super) shared: &'a SharedChainState,
 }
 
-impl Checkpoints<'_> {
+impl CheckpointScheduler<'_> {
     /// Returns whether the last checkpoint includes the block at `height`. If not, requests a new
     /// checkpoint without waiting for it. The caller must repeat the call, because the new
     /// checkpoint cannot start while another one is being written.
@@ -254,7 +254,7 @@ impl Checkpoints<'_> {
         // A requested checkpoint is not paced: its sender is dropped at once.
         let (pacing_sender, pacing_receiver) = mpsc::sync_channel(0);
         let is_paced = !checkpointer.is_checkpoint_requested;
-        checkpointer.pacing_sender = is_paced.then_some(pacing_sender);
+        checkpointer.write_throttle = is_paced.then_some(pacing_sender);
         checkpointer.note_checkpoint(checkpoint.height());
         checkpointer.writer_thread =
             Some(self.spawn_writer(changes, checkpoint, pacing_receiver)?);
@@ -355,7 +355,7 @@ fn pacer(pacing_receiver: mpsc::Receiver<()>, pause: Duration) -> impl FnMut() {
 }
 
 /// Makes readers use the checkpoint that was just written, instead of the frozen changes in memory.
-fn switch_to_new_checkpoint(layers: &Layers) -> Result<(), StoreError> {
+fn switch_to_new_checkpoint(layers: &LayeredState) -> Result<(), StoreError> {
     // Backfill and repair add index entries to the store concurrently. With this lock, either this
     // view includes those entries, or their writer installs a newer view afterwards.
     let _view_order_guard = layers.lock_view_order();

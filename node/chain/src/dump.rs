@@ -34,12 +34,12 @@ use crate::{Chain, ReplayProgress, StorageError};
 pub enum DumpError {
     /// The node lacks the first blocks.
     #[error(
-        "the blocks below {oldest} were pruned or never fetched, and a dump replays all blocks to find addresses and storage \
+        "the blocks below {oldest_block} were pruned or never fetched, and a dump replays all blocks to find addresses and storage \
          slots; use a node that has them (HISTORY_BLOCKS=all), or import a snapshot with all blocks"
     )]
     Pruned {
         /// The node's oldest block: it holds every block from this height on.
-        oldest: Height,
+        oldest_block: Height,
     },
     /// A block cannot be read.
     #[error(
@@ -112,9 +112,9 @@ pub enum DumpProgress {
     /// The state is being written.
     Writing {
         /// Number of accounts and slots that are written so far.
-        done: u64,
+        written_entries: u64,
         /// Number of accounts and slots at the last checkpoint.
-        total: u64,
+        total_entries: u64,
     },
 }
 
@@ -143,7 +143,9 @@ pub fn dump_state(
 ) -> Result<DumpContents, DumpError> {
     let oldest = chain.oldest_block();
     if !chain.origin().is_history_complete(oldest) {
-        return Err(DumpError::Pruned { oldest });
+        return Err(DumpError::Pruned {
+            oldest_block: oldest,
+        });
     }
     if chain.lacks_state() {
         return Err(DumpError::NoState);
@@ -155,7 +157,12 @@ pub fn dump_state(
         replay::collect_preimages(&chain.shared, height, genesis_path, scratch_dir, report)?;
 
     let total = chain.shared.layers.base().leaves();
-    let mut report_written = |done: u64| report(DumpProgress::Writing { done, total });
+    let mut report_written = |done: u64| {
+        report(DumpProgress::Writing {
+            written_entries: done,
+            total_entries: total,
+        });
+    };
     let state = chain.shared.state_at(height);
     lines::write(
         &state,

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use alloy_primitives::B256;
 use axolotl_common::{
-    BlockProof, EpochRecord, SignedRecord, ValidatorSet,
+    EpochRecord, FinalityProof, SignedRecord, ValidatorSet,
     recovery::{ValidatorSets, voters_of_adopted_block, with_set_added},
 };
 use axolotl_ledger::{Block, ChainSpec, DueRecord, Governance, block::builder_of};
@@ -36,7 +36,7 @@ impl Head {
         validator_sets: &'a ValidatorSets,
     ) -> Governance<'a> {
         let due_record = match (
-            self.due_record.as_deref(),
+            self.record_awaiting_next_block.as_deref(),
             self.previous_validators.as_deref(),
         ) {
             (Some(signed), Some(succeeded)) => Some(DueRecord {
@@ -110,7 +110,7 @@ impl Tip {
         spec: &ChainSpec,
         block: &Block,
         hash: B256,
-        proof: &BlockProof,
+        proof: &FinalityProof,
     ) -> Self {
         let carried_generation = block
             .record()
@@ -121,7 +121,7 @@ impl Tip {
             certificate: proof.certificate().cloned(),
             validators: Arc::clone(&self.head.validators),
             previous_validators: None,
-            due_record: None,
+            record_awaiting_next_block: None,
             last_builder: builder_of(&block.header),
             authority_generation: self.head.authority_generation.max(carried_generation),
         };
@@ -161,7 +161,7 @@ impl Tip {
         let head = Head {
             validators: Arc::new(set.clone()),
             previous_validators: Some(Arc::clone(&self.head.validators)),
-            due_record,
+            record_awaiting_next_block: due_record,
             ..(*self.head).clone()
         };
         Self {
@@ -175,7 +175,7 @@ impl Tip {
         let validators = &self.head.validators;
         record.base_height == self.head.height()
             && record.number > validators.epoch()
-            && record.succeeds == validators.record_hash()
+            && record.predecessor_hash == validators.record_hash()
     }
 
     /// Returns whether the chain up to this tip may have passed through `other`, judging by the
@@ -200,7 +200,7 @@ impl Tip {
             certificate: None,
             validators: Arc::new(set.clone()),
             previous_validators: None,
-            due_record: None,
+            record_awaiting_next_block: None,
             last_builder: None,
             authority_generation: 0,
         };
@@ -220,7 +220,7 @@ impl Tip {
             log_position,
             sets: (*self.validator_sets).clone(),
             begins: head.previous_validators.is_some(),
-            due: head.due_record.as_deref().cloned(),
+            due: head.record_awaiting_next_block.as_deref().cloned(),
             generation: head.authority_generation,
         }
     }
@@ -228,7 +228,7 @@ impl Tip {
     /// Returns the tip at a checkpoint. `proof` is that of the checkpoint's block, if readable.
     pub(super) fn from_checkpoint(
         checkpoint: &Checkpoint,
-        proof: Option<BlockProof>,
+        proof: Option<FinalityProof>,
     ) -> Result<Self, StorageError> {
         let mut sets_newest_first = checkpoint.sets.values().rev();
         let validators = sets_newest_first
@@ -245,7 +245,7 @@ impl Tip {
             certificate: proof.and_then(|proof| proof.certificate().cloned()),
             validators: Arc::new(validators.clone()),
             previous_validators: previous_validators.cloned().map(Arc::new),
-            due_record: checkpoint.due.clone().map(Arc::new),
+            record_awaiting_next_block: checkpoint.due.clone().map(Arc::new),
             last_builder: builder_of(&checkpoint.header).filter(|_| !is_genesis),
             authority_generation: checkpoint.generation,
         };

@@ -20,12 +20,12 @@ pub enum StorageError {
     #[error(transparent)]
     Fatal(Arc<FatalFault>),
     /// A block is damaged in the log, and must be fetched from peers: see [`super::Scrub`].
-    #[error("block {height} is damaged in the block log at position {position}: {why}")]
+    #[error("block {height} is damaged in the block log at position {block_log_offset}: {why}")]
     Damaged {
         /// Height of the block.
         height: Height,
         /// Position in the block log; 0 when it is not known.
-        position: u64,
+        block_log_offset: u64,
         /// Cause.
         why: RecordFault,
     },
@@ -249,7 +249,7 @@ impl From<BlockLogError> for StorageError {
                 why,
             } => Self::Damaged {
                 height,
-                position,
+                block_log_offset: position,
                 why,
             },
         }
@@ -263,45 +263,45 @@ pub enum StateUnavailable {
     #[error("this node has no state yet: state sync is in progress")]
     Missing,
     /// The block does not exist yet.
-    #[error("block {height} does not exist yet; the head is {head}")]
+    #[error("block {requested_height} does not exist yet; the head is {head}")]
     Future {
         /// Height asked for.
-        height: Height,
+        requested_height: Height,
         /// Height of the head.
         head: Height,
     },
     /// The block is older than the first state that this node had.
     #[error(
-        "state of block {height} is not available: this node joined at block {first}, by state sync or from a snapshot, and \
+        "state of block {requested_height} is not available: this node joined at block {first_held_state}, by state sync or from a snapshot, and \
          never had earlier state; ask an archive node"
     )]
     NeverHeld {
         /// Height asked for.
-        height: Height,
+        requested_height: Height,
         /// Height of the first state.
-        first: Height,
+        first_held_state: Height,
     },
     /// The block has fallen out of the state history.
     #[error(
-        "state of block {height} is not available: this node keeps the state of blocks {oldest} to \
+        "state of block {requested_height} is not available: this node keeps the state of blocks {oldest_kept_state} to \
          {head}; ask an archive node, or set STATE_HISTORY"
     )]
     Pruned {
         /// Height asked for.
-        height: Height,
+        requested_height: Height,
         /// Oldest height whose state is kept.
-        oldest: Height,
+        oldest_kept_state: Height,
         /// Height of the head.
         head: Height,
     },
     /// The state is available, but computing the block's tries would take too long.
     #[error(
-        "proof for block {height} is not available: too many accounts have changed since; ask for a \
+        "proof for block {requested_height} is not available: too many accounts have changed since; ask for a \
          newer block"
     )]
     Unprovable {
         /// Height asked for.
-        height: Height,
+        requested_height: Height,
     },
     /// The state cannot be read.
     #[error(transparent)]

@@ -33,16 +33,16 @@ const RESULTS_TAG: u8 = 2;
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct BlockResults {
     /// The block's encoded receipts.
-    pub receipts: Vec<u8>,
+    pub encoded_receipts: Vec<u8>,
     /// The block's encoded revert reasons, if it has any. No hash covers them, so they cannot be
     /// verified.
-    pub failures: Option<Vec<u8>>,
+    pub encoded_revert_reasons: Option<Vec<u8>>,
 }
 
 impl BlockResults {
     /// Returns the size of the results in bytes.
     pub fn size(&self) -> usize {
-        self.receipts.len() + self.failures.as_ref().map_or(0, Vec::len)
+        self.encoded_receipts.len() + self.encoded_revert_reasons.as_ref().map_or(0, Vec::len)
     }
 
     /// Reads the results that follow a frame. The list is empty for the blocks that open the
@@ -120,7 +120,7 @@ pub struct BlockFeed {
     next_height: Height,
     is_at_head: bool,
     /// Whether each frame is followed by the results of its blocks.
-    sends_results: bool,
+    includes_receipts: bool,
 }
 
 impl BlockFeed {
@@ -132,7 +132,7 @@ impl BlockFeed {
             unsent_epoch_blocks: None,
             next_height: first_height,
             is_at_head: false,
-            sends_results: false,
+            includes_receipts: false,
         }
     }
 
@@ -140,7 +140,7 @@ impl BlockFeed {
     #[must_use]
     pub fn with_results(self, send_results: bool) -> Self {
         Self {
-            sends_results: send_results,
+            includes_receipts: send_results,
             ..self
         }
     }
@@ -184,7 +184,7 @@ impl BlockFeed {
 
         let mut results = Vec::new();
         if opening_height.is_none() {
-            if self.sends_results {
+            if self.includes_receipts {
                 // Blocks whose results do not fit are left for the next frame.
                 results = self.read_results(from, blocks.len())?;
                 blocks.truncate(results.len());
@@ -198,7 +198,7 @@ impl BlockFeed {
             blocks: blocks.into_iter().map(Into::into).collect(),
         };
         let mut bytes = frame.encode();
-        if self.sends_results {
+        if self.includes_receipts {
             bytes.extend(encode_record(&(RESULTS_TAG, results)));
         }
         Ok(bytes)
@@ -221,8 +221,8 @@ impl BlockFeed {
                 return Err(SnapshotFileError::MissingBlock(height));
             };
             let results = BlockResults {
-                receipts: receipts.into(),
-                failures: block.failures,
+                encoded_receipts: receipts.into(),
+                encoded_revert_reasons: block.revert_reasons,
             };
 
             total_bytes += results.size();

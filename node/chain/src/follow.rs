@@ -14,12 +14,12 @@ use std::{convert::Infallible, sync::Arc};
 use alloy_consensus::Header;
 use alloy_primitives::B256;
 use axolotl_common::{
-    BlockProof, Epoch, Hash, Height, SignedRecord,
+    Epoch, FinalityProof, Hash, Height, SignedRecord,
     certificate::CertificateError,
-    membership::{PlannedFault, check_planned},
+    membership::{PlannedRecordFault, check_planned},
     recovery::{
-        BlockFault, ChainView, CheckDraft, ExecuteAdopted, ExecutedAdoptedBlock, RecordRejection,
-        RecordValidationError, validate_record,
+        AdoptedBlockExecution, AdoptedBlockFault, ChainView, DraftSignatureChecks,
+        ExecutedAdoptedBlock, RecordRejection, RecordValidationError, validate_record,
     },
 };
 use axolotl_ledger::{
@@ -29,13 +29,13 @@ use axolotl_ledger::{
 };
 
 use super::{
-    Head, RawBlock, Timelines,
+    Head, RawBlock, TimelineAncestry,
     epochs::{Tip, validator_set_of},
 };
 
 /// Why a block does not follow from those before it. The peer that sent the block is at fault.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum FollowFault {
+pub enum EpochFollowFault {
     /// The bytes are not a block.
     #[error(transparent)]
     Undecodable(Arc<BlockError>),
@@ -65,7 +65,7 @@ pub enum FollowFault {
         /// Height of the block.
         height: Height,
         /// Cause.
-        why: Box<PlannedFault>,
+        why: Box<PlannedRecordFault>,
     },
     /// A record that takes effect between blocks is invalid at this point of the chain.
     #[error("a record ahead of block {height}, or adopting it: {why}")]
@@ -77,7 +77,7 @@ pub enum FollowFault {
     },
 }
 
-impl From<BlockError> for FollowFault {
+impl From<BlockError> for EpochFollowFault {
     fn from(error: BlockError) -> Self {
         Self::Undecodable(Arc::new(error))
     }
@@ -90,7 +90,7 @@ pub(crate) struct EpochFollower {
     tip: Tip,
     /// The last block that was followed; `None` at the genesis.
     last_block: Option<RawBlock>,
-    timelines: Timelines,
+    timelines: TimelineAncestry,
 }
 
 impl EpochFollower {
@@ -101,7 +101,7 @@ impl EpochFollower {
             spec,
             tip,
             last_block: None,
-            timelines: Timelines::default(),
+            timelines: TimelineAncestry::default(),
         }
     }
 
@@ -109,7 +109,7 @@ impl EpochFollower {
         &self.spec
     }
 
-    pub(crate) fn timelines(&self) -> &Timelines {
+    pub(crate) fn timelines(&self) -> &TimelineAncestry {
         &self.timelines
     }
 
@@ -122,8 +122,8 @@ impl EpochFollower {
     /// begin an epoch. After an error nothing has changed.
     ///
     /// # Errors
-    /// See [`FollowFault`].
-    pub(crate) fn follow(&mut self, raw: &RawBlock) -> Result<Block, FollowFault> {
+    /// See [`EpochFollowFault`].
+    pub(crate) fn follow(&mut self, raw: &RawBlock) -> Result<Block, EpochFollowFault> {
         let block = Block::decode(&raw.block, self.spec.chain.id, &|_| None)?;
         self.follow_decoded(raw, block)
     }
@@ -133,9 +133,9 @@ impl EpochFollower {
         &mut self,
         raw: &RawBlock,
         block: Block,
-    ) -> Result<Block, FollowFault> {
+    ) -> Result<Block, EpochFollowFault> {
         if block.transactions_root() != block.header.transactions_root {
-            return Err(FollowFault::BodyMismatch(Height(block.header.number)));
+            return Err(EpochFollowFault::BodyMismatch(Height(block.header.number)));
         }
         self.follow_header(raw, block)
     }
@@ -145,11 +145,11 @@ impl EpochFollower {
         &mut self,
         raw: &RawBlock,
         block: Block,
-    ) -> Result<Block, FollowFault> {
+    ) -> Result<Block, EpochFollowFault> {
         let spec = &self.spec;
         let height = Height(block.header.number);
         if block.header.requests_hash != Some(requests_hash(&block.requests)) {
-            return Err(FollowFault::BodyMismatch(height));
+            return Err(EpochFollowFault::BodyMismatch(height));
         }
 
         // Work on copies of the tip and the timelines, so that an error changes nothing.
@@ -157,10 +157,10 @@ impl EpochFollower {
         let mut parent_tip = self
             .tip
             .at_parent_of(&block.header)
-            .ok_or(FollowFault::OutOfOrder(height))?;
+            .ok_or(EpochFollowFault::OutOfOrder(height))?;
 
         // Records that took effect directly below the block determine its validators.
-        for signed in &raw.records {
+        for signed in &raw.epoch_records {
             if self.record_takes_effect(&parent_tip, signed, None, height)? {
                 parent_tip = parent_tip.after_record(spec, Arc::clone(signed));
                 timelines.note_record(&spec.chain, &signed.record);
@@ -170,16 +170,16 @@ impl EpochFollower {
         // The block is final by a certificate of those validators, or by a record that adopts it.
         let hash = block.hash();
         if raw.proof.block() != Some(Hash(hash.0)) || raw.proof.height() != height {
-            return Err(FollowFault::ProofMismatch(height));
+            return Err(EpochFollowFault::ProofMismatch(height));
         }
         let validators = &parent_tip.head.validators;
         match &raw.proof {
-            BlockProof::Certificate(certificate) => certificate
+            FinalityProof::Certificate(certificate) => certificate
                 .verify(&spec.chain, validators)
-                .map_err(|why| FollowFault::Certificate { height, why })?,
-            BlockProof::Record(signed) => {
+                .map_err(|why| EpochFollowFault::Certificate { height, why })?,
+            FinalityProof::Record(signed) => {
                 if !self.record_takes_effect(&parent_tip, signed, Some(&raw.block), height)? {
-                    return Err(FollowFault::ProofMismatch(height));
+                    return Err(EpochFollowFault::ProofMismatch(height));
                 }
                 timelines.note_record(&spec.chain, &signed.record);
             }
@@ -191,7 +191,7 @@ impl EpochFollower {
             && signed.record.kind.is_planned()
         {
             check_planned(&spec.chain, &spec.authorities, validators, height, &signed).map_err(
-                |why| FollowFault::Planned {
+                |why| EpochFollowFault::Planned {
                     height,
                     why: Box::new(why),
                 },
@@ -211,11 +211,11 @@ impl EpochFollower {
     /// Returns the decoded block, and the raw block with the proof and records to be stored.
     ///
     /// # Errors
-    /// See [`FollowFault`].
-    pub(crate) fn end_at(&mut self, raw: &RawBlock) -> Result<(Block, RawBlock), FollowFault> {
+    /// See [`EpochFollowFault`].
+    pub(crate) fn end_at(&mut self, raw: &RawBlock) -> Result<(Block, RawBlock), EpochFollowFault> {
         let height = raw.proof.height();
         let (records_above, records_below): (Vec<_>, Vec<_>) = raw
-            .records
+            .epoch_records
             .iter()
             .cloned()
             .partition(|signed| signed.record.base_height == height);
@@ -228,14 +228,14 @@ impl EpochFollower {
             // Keep the proof that was verified the first time. The one in `raw` may be forged.
             Some(followed) => {
                 if followed.block != raw.block {
-                    return Err(FollowFault::OutOfOrder(height));
+                    return Err(EpochFollowFault::OutOfOrder(height));
                 }
                 let block = Block::decode(&followed.block, self.spec.chain.id, &|_| None)?;
                 (block, followed)
             }
             None => {
                 let without_records_above = RawBlock {
-                    records: records_below,
+                    epoch_records: records_below,
                     ..raw.clone()
                 };
                 let block = self.follow(&without_records_above)?;
@@ -248,7 +248,7 @@ impl EpochFollower {
             if matches!(takes_effect, Ok(true)) {
                 self.tip = self.tip.after_record(&self.spec, Arc::clone(&signed));
                 self.timelines.note_record(&self.spec.chain, &signed.record);
-                verified.records.push(signed);
+                verified.epoch_records.push(signed);
             }
         }
         Ok((block, verified))
@@ -262,13 +262,18 @@ impl EpochFollower {
         signed: &SignedRecord,
         adopted_block: Option<&[u8]>,
         height: Height,
-    ) -> Result<bool, FollowFault> {
+    ) -> Result<bool, EpochFollowFault> {
         let view = tip.view(&self.spec, &|_| None);
-        match validate_record(&view, signed, adopted_block, &SkipExecution(&self.spec)) {
+        match validate_record(
+            &view,
+            signed,
+            adopted_block,
+            &NoAdoptedBlockExecution(&self.spec),
+        ) {
             Ok(new_epoch) => Ok(new_epoch.is_some()),
             Err(RecordValidationError::Rejected(why)) => {
                 let why = Box::new(why);
-                Err(FollowFault::Record { height, why })
+                Err(EpochFollowFault::Record { height, why })
             }
             Err(RecordValidationError::Storage(never)) => match never {},
         }
@@ -302,7 +307,7 @@ impl EpochPrecheck {
     ///
     /// # Errors
     /// If the block does not follow from those before it.
-    pub fn follow(&mut self, raw: &RawBlock) -> Result<(), FollowFault> {
+    pub fn follow(&mut self, raw: &RawBlock) -> Result<(), EpochFollowFault> {
         let block = self.follower.follow(raw)?;
         self.epoch_block_hashes.push(block.hash());
         Ok(())
@@ -313,7 +318,7 @@ impl EpochPrecheck {
     ///
     /// # Errors
     /// If the block does not follow from those before it.
-    pub fn end_at(mut self, raw: &RawBlock) -> Result<(Epoch, Vec<B256>), FollowFault> {
+    pub fn end_at(mut self, raw: &RawBlock) -> Result<(Epoch, Vec<B256>), EpochFollowFault> {
         let (_, verified) = self.follower.end_at(raw)?;
         let epoch = verified.vouching_epoch_given(&self.follower.tip().head.validators);
         Ok((epoch, self.epoch_block_hashes))
@@ -322,7 +327,7 @@ impl EpochPrecheck {
 
 /// Returns whether a block carries an epoch record, or was adopted by one. Joining nodes follow the
 /// epochs by these blocks.
-pub(crate) fn begins_epoch(header: &Header, proof: &BlockProof) -> bool {
+pub(crate) fn begins_epoch(header: &Header, proof: &FinalityProof) -> bool {
     has_record(header) || proof.record().is_some()
 }
 
@@ -336,15 +341,15 @@ pub(crate) fn body_matches_header(block: &Block) -> bool {
 /// Lets a record be validated without executing the block that it adopts. The validators who staged
 /// the record executed that block, and the record names them. The [`EpochFollower`] has already
 /// compared the block's body with its header.
-struct SkipExecution<'a>(&'a ChainSpec);
+struct NoAdoptedBlockExecution<'a>(&'a ChainSpec);
 
-impl CheckDraft for SkipExecution<'_> {}
+impl DraftSignatureChecks for NoAdoptedBlockExecution<'_> {}
 
-impl ExecuteAdopted for SkipExecution<'_> {
+impl AdoptedBlockExecution for NoAdoptedBlockExecution<'_> {
     type Executed = ();
     type Error = Infallible;
 
-    fn hash(&self, block: &[u8]) -> Result<Hash, BlockFault> {
+    fn hash(&self, block: &[u8]) -> Result<Hash, AdoptedBlockFault> {
         let header = peek_header(block).map_err(undecodable)?;
         Ok(Hash(header.hash_slow().0))
     }
@@ -354,15 +359,16 @@ impl ExecuteAdopted for SkipExecution<'_> {
         block: &[u8],
     ) -> Result<ExecutedAdoptedBlock<()>, RecordValidationError<Infallible>> {
         Ok(ExecutedAdoptedBlock {
-            executed: (),
-            planned_set: read_planned(block).map(|signed| validator_set_of(self.0, &signed.record)),
+            execution_result: (),
+            carried_validator_set: read_planned(block)
+                .map(|signed| validator_set_of(self.0, &signed.record)),
         })
     }
 }
 
 /// Converts the error from decoding a block into the fault that record validation reports.
-pub(crate) fn undecodable(error: BlockError) -> BlockFault {
-    BlockFault::Undecodable {
+pub(crate) fn undecodable(error: BlockError) -> AdoptedBlockFault {
+    AdoptedBlockFault::Undecodable {
         detail: error.to_string(),
     }
 }
@@ -389,7 +395,7 @@ impl Tip {
             certificate: None,
             validators: Arc::clone(&self.head.validators),
             previous_validators: None,
-            due_record: None,
+            record_awaiting_next_block: None,
             last_builder: None,
             authority_generation: self.head.authority_generation,
         };

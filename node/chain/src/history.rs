@@ -10,17 +10,18 @@ use axolotl_ledger::{Block, BlockError, ChainSpec, Transaction};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Chain, FollowFault, ImportRejection, RawBlock, StorageError, Timelines, ancestry,
+    Chain, EpochFollowFault, ImportRejection, RawBlock, StorageError, TimelineAncestry, ancestry,
     follow::EpochFollower, shared::decode_verified_receipts,
 };
 
 /// Describes the last block of a backup or a disk, and the epoch after it. Archives store this.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Position {
+pub struct ChainEndSummary {
     /// Hash of the genesis document.
-    pub genesis: Hash,
+    #[serde(rename = "genesis")]
+    pub genesis_hash: Hash,
     /// The timelines that lead to the last block.
-    pub timelines: Timelines,
+    pub timelines: TimelineAncestry,
     /// Height of the last block.
     pub height: Height,
     /// Hash of the last block.
@@ -34,14 +35,16 @@ pub struct Position {
     /// Number of validators that decide a block.
     pub quorum: usize,
     /// Number of surviving validators that a recovery without data loss needs.
-    pub fewest_survivors: usize,
+    #[serde(rename = "fewest_survivors")]
+    pub min_survivors_for_recovery: usize,
     /// Generation of the newest authority.
-    pub generation: u64,
+    #[serde(rename = "generation")]
+    pub authority_generation: u64,
     /// The owners, if the chain has any.
     pub ownership: Option<Ownership>,
 }
 
-impl Position {
+impl ChainEndSummary {
     /// Returns this position as a frontier, for comparison with other copies of the chain.
     pub fn frontier(&self) -> Frontier {
         Frontier::new(self.epoch, self.height)
@@ -52,14 +55,14 @@ impl Position {
 
 /// The blocks that a disk or snapshot holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Holdings {
+pub struct HeldBlocks {
     /// The oldest block: every block from this height on is held.
     pub oldest_block: Height,
     /// Where the blocks end.
-    pub position: Position,
+    pub position: ChainEndSummary,
 }
 
-impl Holdings {
+impl HeldBlocks {
     /// Returns which blocks a chain holds. Reads and verifies one block for each epoch.
     ///
     /// # Errors
@@ -107,7 +110,7 @@ impl HistoryVerifier {
     }
 
     /// Returns the timelines up to the last block.
-    pub fn timelines(&self) -> &Timelines {
+    pub fn timelines(&self) -> &TimelineAncestry {
         self.0.timelines()
     }
 
@@ -116,7 +119,7 @@ impl HistoryVerifier {
     ///
     /// # Errors
     /// If the block is not proven to be final on this chain. Nothing has changed then.
-    pub fn follow(&mut self, raw: &RawBlock) -> Result<(), FollowFault> {
+    pub fn follow(&mut self, raw: &RawBlock) -> Result<(), EpochFollowFault> {
         // Do not recover the senders. That would be most of the work, and the certificate already
         // covers the transactions.
         let block = Block::decode_with(&raw.block, |encoded| {
@@ -140,24 +143,26 @@ impl HistoryVerifier {
         &mut self,
         raw: &RawBlock,
         receipts: &[u8],
-    ) -> Result<(), FollowFault> {
+    ) -> Result<(), EpochFollowFault> {
         let block = ancestry::decode_final_block(self.0.spec(), &raw.block, false)?;
 
         // The receipts of a block without transactions may be stored as no bytes at all.
         let is_empty = block.transactions.is_empty() && receipts.is_empty();
         if !is_empty && decode_verified_receipts(&block, Some(&receipts.to_vec().into())).is_err() {
-            return Err(FollowFault::ReceiptsMismatch(Height(block.header.number)));
+            return Err(EpochFollowFault::ReceiptsMismatch(Height(
+                block.header.number,
+            )));
         }
 
         self.0.follow_decoded(raw, block).map(drop)
     }
 
     /// Returns where the verified blocks end.
-    pub fn position(&self) -> Position {
+    pub fn position(&self) -> ChainEndSummary {
         let head = &self.0.tip().head;
         let set = &head.validators;
-        Position {
-            genesis: self.0.spec().chain.genesis,
+        ChainEndSummary {
+            genesis_hash: self.0.spec().chain.genesis_hash,
             timelines: self.timelines().clone(),
             height: head.height(),
             hash: Hash(head.hash.0),
@@ -165,8 +170,8 @@ impl HistoryVerifier {
             epoch: set.epoch(),
             validators: set.members().to_vec(),
             quorum: set.quorum(),
-            fewest_survivors: min_survivors(set),
-            generation: head.authority_generation,
+            min_survivors_for_recovery: min_survivors(set),
+            authority_generation: head.authority_generation,
             ownership: set.ownership().cloned(),
         }
     }
@@ -180,7 +185,7 @@ pub enum ReplayError {
     Missing(Height),
     /// The validators did not finalise a block.
     #[error(transparent)]
-    Unproven(#[from] FollowFault),
+    Unproven(#[from] EpochFollowFault),
     /// A block cannot be applied to the chain.
     #[error(transparent)]
     Rejected(#[from] ImportRejection),

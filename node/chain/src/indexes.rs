@@ -27,7 +27,7 @@ pub enum TransactionLookup {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AddressTransactions {
     /// Lowest height from which no transaction is missing.
-    pub complete_from: Height,
+    pub complete_from_height: Height,
     /// The block height and the index of each transaction.
     pub positions: Vec<(Height, usize)>,
 }
@@ -120,7 +120,7 @@ impl ChainIndexes<'_> {
         };
 
         Ok(Some(AddressTransactions {
-            complete_from: Height(indexed_from).max(oldest_block),
+            complete_from_height: Height(indexed_from).max(oldest_block),
             positions: stored_positions
                 .into_iter()
                 .map(|(height, index)| (Height(height), index as usize))

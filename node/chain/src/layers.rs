@@ -34,7 +34,7 @@ use axolotl_storage::state_store::{
 };
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use super::trie_cache::CachedBase;
+use super::trie_cache::CachedCheckpointState;
 
 /// Memory limit for the trie branches that recent blocks have replaced. They spare computing the
 /// tries for proofs of the last seconds of a busy chain, or of the last hours of a quiet one.
@@ -42,12 +42,12 @@ const MAX_OLD_BRANCHES_BYTES: usize = 8 << 20;
 
 /// The trie branches that one block changed, as they were before that block.
 #[derive(Debug)]
-struct OldBranches {
+struct PreviousTrieBranches {
     branches: BTreeMap<BranchKey, Option<Arc<Branch>>>,
-    bytes: usize,
+    size_bytes: usize,
 }
 
-impl OldBranches {
+impl PreviousTrieBranches {
     /// Moves the branches out of a block's reverse diff.
     fn take_from(reverse_diff: &mut StateDiff) -> Self {
         let only_branches = StateDiff {
@@ -55,7 +55,7 @@ impl OldBranches {
             ..StateDiff::default()
         };
         Self {
-            bytes: diff_bytes(&only_branches),
+            size_bytes: diff_bytes(&only_branches),
             branches: only_branches.branches,
         }
     }
@@ -66,18 +66,18 @@ impl OldBranches {
 struct LayerStack {
     tip_height: u64,
     /// Number of blocks in the active layer.
-    active_blocks: u64,
+    active_layer_blocks: u64,
     /// Gas that the blocks in the active layer used.
-    active_gas: u64,
+    active_layer_gas: u64,
     /// Gas that the blocks in the frozen layer used.
-    frozen_gas: u64,
-    active: Pending,
-    frozen: Option<Arc<Pending>>,
-    cached_base: Arc<CachedBase>,
+    frozen_layer_gas: u64,
+    active_layer: Pending,
+    frozen_layer: Option<Arc<Pending>>,
+    cached_base: Arc<CachedCheckpointState>,
     /// One reverse diff for each block above the base. The last is the tip's.
     reverse_diffs: VecDeque<Arc<Reverse>>,
     /// One entry for each of the newest blocks. The last is the tip's.
-    old_branches: VecDeque<OldBranches>,
+    old_branches: VecDeque<PreviousTrieBranches>,
     old_branches_bytes: usize,
 }
 
@@ -111,7 +111,7 @@ impl LayerStack {
 
     /// Returns the layers above the base, newest first.
     fn layers(&self) -> impl DoubleEndedIterator<Item = &Pending> {
-        std::iter::once(&self.active).chain(self.frozen.as_deref())
+        std::iter::once(&self.active_layer).chain(self.frozen_layer.as_deref())
     }
 
     /// Returns the state at `height` from the store's history, or `None` if that height is not
@@ -143,7 +143,7 @@ pub(super) struct OverlaySize {
 
 /// The state and the indexes: the state store, and the changes in memory on top of it.
 #[derive(Debug)]
-pub(super) struct Layers {
+pub(super) struct LayeredState {
     /// State sync replaces the store.
     store: RwLock<Arc<StateStore>>,
     stack: RwLock<LayerStack>,
@@ -153,7 +153,7 @@ pub(super) struct Layers {
     trie_cache_bytes: usize,
 }
 
-impl Layers {
+impl LayeredState {
     pub(super) fn new(
         store: impl Into<Arc<StateStore>>,
         base: Base,
@@ -161,12 +161,12 @@ impl Layers {
     ) -> Self {
         let stack = LayerStack {
             tip_height: base.height(),
-            active_blocks: 0,
-            active_gas: 0,
-            frozen_gas: 0,
-            active: Pending::default(),
-            frozen: None,
-            cached_base: Arc::new(CachedBase::new(base, trie_cache_bytes)),
+            active_layer_blocks: 0,
+            active_layer_gas: 0,
+            frozen_layer_gas: 0,
+            active_layer: Pending::default(),
+            frozen_layer: None,
+            cached_base: Arc::new(CachedCheckpointState::new(base, trie_cache_bytes)),
             reverse_diffs: VecDeque::new(),
             old_branches: VecDeque::new(),
             old_branches_bytes: 0,
@@ -220,7 +220,7 @@ impl Layers {
 
         // If the store was empty, it may hold the genesis state now, and the cache would be stale.
         let new_base = if stack.base().leaves() == 0 {
-            CachedBase::new(base, self.trie_cache_bytes)
+            CachedCheckpointState::new(base, self.trie_cache_bytes)
         } else {
             stack.cached_base.with_base(base)
         };
@@ -250,22 +250,24 @@ impl Layers {
     }
 
     /// Returns the state at the last complete checkpoint, read through the trie cache.
-    pub(super) fn cached_base(&self) -> Arc<CachedBase> {
+    pub(super) fn cached_base(&self) -> Arc<CachedCheckpointState> {
         Arc::clone(&self.read().cached_base)
     }
 
     /// Returns the gas that the blocks above the last complete checkpoint used.
     pub(super) fn gas_above_base(&self) -> u64 {
         let stack = self.read();
-        stack.active_gas.saturating_add(stack.frozen_gas)
+        stack
+            .active_layer_gas
+            .saturating_add(stack.frozen_layer_gas)
     }
 
     /// Returns the size of the active layer.
     pub(super) fn active_size(&self) -> OverlaySize {
         let stack = self.read();
         OverlaySize {
-            blocks: stack.active_blocks,
-            bytes: stack.active.bytes,
+            blocks: stack.active_layer_blocks,
+            bytes: stack.active_layer.bytes,
         }
     }
 
@@ -282,7 +284,7 @@ impl Layers {
         // Prepare as much as possible before taking the lock, which blocks all readers.
         let header = &block.header;
         let log_terms = LogTerm::of_receipts(receipts);
-        let old_branches = OldBranches::take_from(&mut reverse_diff);
+        let old_branches = PreviousTrieBranches::take_from(&mut reverse_diff);
         let reverse = Arc::new(Reverse {
             height: header.number,
             timestamp: header.timestamp,
@@ -292,10 +294,10 @@ impl Layers {
 
         let mut stack = self.write();
         stack.tip_height += 1;
-        stack.active_blocks += 1;
-        stack.active_gas = stack.active_gas.saturating_add(header.gas_used);
+        stack.active_layer_blocks += 1;
+        stack.active_layer_gas = stack.active_layer_gas.saturating_add(header.gas_used);
 
-        let active = &mut stack.active;
+        let active = &mut stack.active_layer;
         active.add(diff);
         active.remember(Arc::clone(&reverse));
         active.index(hash, header.number, &block.transactions, &log_terms);
@@ -307,14 +309,14 @@ impl Layers {
         }
 
         stack.reverse_diffs.push_back(reverse);
-        stack.old_branches_bytes += old_branches.bytes;
+        stack.old_branches_bytes += old_branches.size_bytes;
         stack.old_branches.push_back(old_branches);
 
         // The branches that the tip replaced always stay, even if they alone exceed the limit.
         let mut evicted = Vec::new();
         while stack.old_branches_bytes > MAX_OLD_BRANCHES_BYTES && stack.old_branches.len() > 1 {
             if let Some(oldest) = stack.old_branches.pop_front() {
-                stack.old_branches_bytes -= oldest.bytes;
+                stack.old_branches_bytes -= oldest.size_bytes;
                 evicted.push(oldest);
             }
         }
@@ -328,15 +330,15 @@ impl Layers {
     /// Returns `None` if the active layer has no block, or a checkpoint is being written already.
     pub(super) fn freeze(&self) -> Option<Arc<Pending>> {
         let mut stack = self.write();
-        if stack.frozen.is_some() || stack.active_blocks == 0 {
+        if stack.frozen_layer.is_some() || stack.active_layer_blocks == 0 {
             return None;
         }
 
-        let frozen = Arc::new(std::mem::take(&mut stack.active));
-        stack.active_blocks = 0;
-        stack.frozen_gas = stack.active_gas;
-        stack.active_gas = 0;
-        stack.frozen = Some(Arc::clone(&frozen));
+        let frozen = Arc::new(std::mem::take(&mut stack.active_layer));
+        stack.active_layer_blocks = 0;
+        stack.frozen_layer_gas = stack.active_layer_gas;
+        stack.active_layer_gas = 0;
+        stack.frozen_layer = Some(Arc::clone(&frozen));
         Some(frozen)
     }
 
@@ -345,7 +347,7 @@ impl Layers {
         let checkpoint_height = base.height();
         let (previous_base, frozen) = {
             let stack = self.read();
-            (Arc::clone(&stack.cached_base), stack.frozen.clone())
+            (Arc::clone(&stack.cached_base), stack.frozen_layer.clone())
         };
         let frozen = frozen.expect("a checkpoint is written of frozen changes");
 
@@ -358,8 +360,8 @@ impl Layers {
             .iter()
             .take_while(|reverse| reverse.height <= checkpoint_height)
             .count();
-        stack.frozen_gas = 0;
-        let old_frozen = stack.frozen.take();
+        stack.frozen_layer_gas = 0;
+        let old_frozen = stack.frozen_layer.take();
         let old_reverse_diffs: Vec<_> = stack.reverse_diffs.drain(..written_blocks).collect();
         let old_base = std::mem::replace(&mut stack.cached_base, new_base);
 
@@ -508,7 +510,7 @@ impl Layers {
 /// The state at one height.
 #[derive(Clone, Debug)]
 pub(super) struct StateAt {
-    pub(super) layers: Arc<Layers>,
+    pub(super) layers: Arc<LayeredState>,
     pub(super) height: u64,
 }
 

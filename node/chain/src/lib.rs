@@ -24,7 +24,7 @@
 //! blocks from its peers and resumes the replay. It must not vote until it is at that height again.
 //!
 //! A damaged block below the checkpoint is noticed when it is read, at the latest by the next
-//! [`Scrub`], and is replaced by [`Repairs::repair`]. If the log ends below the checkpoint, the
+//! [`BlockLogScrub`], and is replaced by [`BlockRepairs::repair`]. If the log ends below the checkpoint, the
 //! checkpoint is kept and the lost blocks count as damaged.
 //!
 //! # State sync
@@ -47,16 +47,16 @@
 //! |---|---|---|
 //! | [`BlockImporter`] | `importer()` | verifies and applies final blocks from peers or a backup |
 //! | [`ChainIndexes`] | `indexes()` | finds transactions by hash or address, and blocks by their logs |
-//! | [`Checkpoints`] | `checkpoints()` | writes the state changes in memory to the store |
+//! | [`CheckpointScheduler`] | `checkpoints()` | writes the state changes in memory to the store |
 //! | [`EpochHistory`] | `epochs()` | looks up the records and validators of past epochs |
 //! | [`RecoveryRecords`] | `recovery()` | stages and activates recovery and forced records |
-//! | [`Repairs`] | `repairs()` | tracks damage, and replaces damaged blocks |
+//! | [`BlockRepairs`] | `repairs()` | tracks damage, and replaces damaged blocks |
 //! | [`SnapshotFiles`] | `snapshots()` | exports and imports snapshot files |
 //! | [`StateSync`] | `state_sync()` | adopts the state that was copied from a peer |
 //!
 //! Single operations take the chain as an argument: [`serve_snapshot`], [`prune_blocks`],
 //! [`prune_bytes`], [`dump_state`], [`rewind_chain`], [`BlockReader::new`], [`AccountProof::new`],
-//! [`Holdings::of`] and [`UnverifiedBlock::read`].
+//! [`HeldBlocks::of`] and [`UnverifiedBlock::read`].
 //!
 //! # Locks
 //!
@@ -116,30 +116,30 @@ mod types;
 extern crate self as axolotl_chain;
 
 pub use apply::{BlockImporter, FinalBlockExecution, ImportRejection};
-pub use axolotl_common::{Timeline, Timelines};
+pub use axolotl_common::{Timeline, TimelineAncestry};
 pub use backfill::Backfill;
 pub use chain::Chain;
-pub use checkpoint::Checkpoints;
+pub use checkpoint::CheckpointScheduler;
 pub use cpu_budget::CpuBudget;
 pub use dump::{DumpContents, DumpError, DumpProgress, dump_state};
 pub use error::{
     FatalFault, RepairFault, ReplayFault, StateUnavailable, StorageError, UnusableStore,
 };
 pub use feed::{BlockFeed, BlockFeedFrame, BlockResults};
-pub use follow::{EpochPrecheck, FollowFault};
-pub use history::{HistoryVerifier, Holdings, Position, ReplayError};
+pub use follow::{EpochFollowFault, EpochPrecheck};
+pub use history::{ChainEndSummary, HeldBlocks, HistoryVerifier, ReplayError};
 pub use indexes::{AddressTransactions, ChainIndexes, TransactionLookup};
-pub use lineage::{Lineage, TrustedBlock};
+pub use lineage::{TrustedBlock, TrustedBlockDescendant};
 pub use metrics::ChainMetrics;
 pub use proofs::{AccountProof, SlotProof};
 pub use prune::{MIN_RETAINED_BLOCKS, prune_blocks, prune_bytes};
 pub use reader::{BlockReader, LogPosition};
-pub use recovery::{RecordActivation, RecordError, RecoveryRecords, StoredDraft};
-pub use repair::{Repairs, UnverifiedBlock};
+pub use recovery::{RecordActivation, RecordActivationError, RecoveryRecords, StoredDraft};
+pub use repair::{BlockRepairs, UnverifiedBlock};
 pub use rewind::rewind_chain;
-pub use scrub::{BlockScrubOutcome, Scrub};
+pub use scrub::{BlockLogScrub, BlockScrubOutcome};
 pub use serve::{
-    MAX_FAILURE_BLOCKS, ServedBlock, SnapshotAnswer, SnapshotRequest, StateSyncRequester,
+    MAX_FAILURE_BLOCKS, ServedBlock, SnapshotAnswer, SnapshotRequest, StateSyncPriority,
     serve_snapshot,
 };
 pub use snapshot_file::{
@@ -150,7 +150,7 @@ pub use state_sync::{
     EpochWalk, StateSync, StateSyncDownload, StateSyncFault, UnfinishedStateSync,
 };
 pub use succession::{EpochChange, EpochHistory};
-pub use trie_cache::WarmUp;
+pub use trie_cache::CacheWarmUp;
 pub use types::{
     ChainStats, GenesisState, Head, RawBlock, ReplayProgress, StorageOptions, StoredBlock,
 };

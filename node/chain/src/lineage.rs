@@ -39,12 +39,12 @@ impl FromStr for TrustedBlock {
 
 /// The last block of an unbroken line of descendants of a trusted block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lineage {
+pub struct TrustedBlockDescendant {
     height: Height,
     hash: B256,
 }
 
-impl Lineage {
+impl TrustedBlockDescendant {
     /// Starts at a trusted block.
     pub fn new(height: Height, hash: B256) -> Self {
         Self { height, hash }

@@ -10,13 +10,13 @@ use alloy_primitives::B256;
 use axolotl_common::Height;
 use axolotl_storage::block_log::{BlockLog, BlockLogError};
 
-use crate::{StorageError, layers::Layers};
+use crate::{StorageError, layers::LayeredState};
 
 /// Raises the log's oldest block to the lowest one that the state at `checkpoint` has indexed, and
 /// stores that height.
 pub(super) fn determine_oldest_block(
     block_log: &BlockLog,
-    layers: &Layers,
+    layers: &LayeredState,
     checkpoint: Height,
 ) -> Result<(), StorageError> {
     // Blocks are indexed from the checkpoint downwards without gaps, so a binary search finds the

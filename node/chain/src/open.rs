@@ -12,7 +12,7 @@ use std::{
 };
 
 use alloy_primitives::B256;
-use axolotl_common::{BlockProof, Hash, Height, Origin};
+use axolotl_common::{FinalityProof, Hash, Height, Origin};
 use axolotl_ledger::{
     Block, BlockError, ChainSpec, Cores, ExecutionError, Transaction, Unlimited, failures,
     state::stored_root,
@@ -38,10 +38,10 @@ use super::{
     epochs::Tip,
     error::{FatalFault, ReplayFault, UnusableStore},
     format::enable_compact_formats_if_allowed,
-    layers::{Layers, StateAt},
+    layers::{LayeredState, StateAt},
     metrics::ChainMetrics,
     oldest,
-    records::{DraftStore, RecordStore, read_discarded_checkpoint},
+    records::{DraftStore, RecoveryRecordStore, read_discarded_checkpoint},
     shared::{MAX_DAMAGED_HEIGHTS, damage_error},
     state_sync::finish_adoption,
 };
@@ -243,7 +243,7 @@ fn open_with_store(
     } else {
         base
     };
-    let layers = Arc::new(Layers::new(store, base, options.trie_cache_bytes));
+    let layers = Arc::new(LayeredState::new(store, base, options.trie_cache_bytes));
 
     let checkpoint_state = StateAt {
         layers: Arc::clone(&layers),
@@ -286,7 +286,10 @@ fn open_with_store(
         served_checkpoints: Mutex::default(),
         oldest_block_lock: Mutex::default(),
         checkpointer: Mutex::new(Checkpointer::new(checkpoint_height.0)),
-        record_store: Mutex::new(RecordStore::open(&dir.join("epochs"), options.access)?),
+        record_store: Mutex::new(RecoveryRecordStore::open(
+            &dir.join("epochs"),
+            options.access,
+        )?),
         draft_store: Mutex::new(DraftStore::open(&dir.join("staged"), options.access)?),
         damaged_heights: watch::Sender::new(lost_heights),
         fatal_fault: OnceLock::new(),
@@ -418,7 +421,7 @@ fn genesis_block(spec: &ChainSpec) -> StoredBlock {
 fn read_checkpoint_proof(
     block_log: &BlockLog,
     checkpoint: Height,
-) -> Result<(Option<BlockProof>, BTreeSet<Height>), StorageError> {
+) -> Result<(Option<FinalityProof>, BTreeSet<Height>), StorageError> {
     let mut lost_heights = BTreeSet::new();
     for height in (0..=checkpoint.0)
         .rev()
@@ -474,7 +477,7 @@ fn replay(
         // Write checkpoints on the way, to bound the memory of a long replay.
         let overlay = shared.layers.active_size();
         if overlay.bytes >= shared.checkpoints().overlay_limit_bytes()
-            || overlay.blocks >= shared.options.checkpoint_blocks
+            || overlay.blocks >= shared.options.blocks_per_checkpoint
         {
             shared.checkpoints().write_now()?;
         }
@@ -682,7 +685,7 @@ pub(super) fn matching_proof(
     record: &BlockRecord,
     number: u64,
     hash: B256,
-) -> Result<BlockProof, RecordFault> {
+) -> Result<FinalityProof, RecordFault> {
     let proof = record.proof()?;
     if number != record.height().0 || proof.block() != Some(Hash(hash.0)) {
         return Err(RecordFault::Mixed);

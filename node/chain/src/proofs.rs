@@ -118,7 +118,9 @@ impl StateAt {
             .changed_since_checkpoint(self.height, max_changes)?;
         let Some((base, changes)) = changed else {
             let height = Height(self.height);
-            return Err(StateUnavailable::Unprovable { height });
+            return Err(StateUnavailable::Unprovable {
+                requested_height: height,
+            });
         };
 
         let mut diff = StateDiff::default();

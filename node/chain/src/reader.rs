@@ -40,17 +40,17 @@ pub struct LogPosition {
 /// A block whose parts are decoded on demand. Each call may scan the whole encoded block, so use
 /// [`Chain::block`] to read all parts.
 #[derive(Debug)]
-pub struct BlockReader(BlockForm);
+pub struct BlockReader(DecodedOrEncodedBlock);
 
 #[derive(Debug)]
-enum BlockForm {
+enum DecodedOrEncodedBlock {
     Decoded(Arc<StoredBlock>),
     Encoded(Box<EncodedBlock>),
 }
 
 impl From<Arc<StoredBlock>> for BlockReader {
     fn from(block: Arc<StoredBlock>) -> Self {
-        Self(BlockForm::Decoded(block))
+        Self(DecodedOrEncodedBlock::Decoded(block))
     }
 }
 
@@ -98,30 +98,32 @@ impl BlockReader {
             header,
             hash,
         };
-        Ok(Some(Self(BlockForm::Encoded(Box::new(encoded)))))
+        Ok(Some(Self(DecodedOrEncodedBlock::Encoded(Box::new(
+            encoded,
+        )))))
     }
 
     /// Returns the header of the block.
     pub fn header(&self) -> &Header {
         match &self.0 {
-            BlockForm::Decoded(stored) => &stored.block.header,
-            BlockForm::Encoded(block) => &block.header,
+            DecodedOrEncodedBlock::Decoded(stored) => &stored.block.header,
+            DecodedOrEncodedBlock::Encoded(block) => &block.header,
         }
     }
 
     /// Returns the hash of the block.
     pub fn hash(&self) -> B256 {
         match &self.0 {
-            BlockForm::Decoded(stored) => stored.hash,
-            BlockForm::Encoded(block) => block.hash,
+            DecodedOrEncodedBlock::Decoded(stored) => stored.hash,
+            DecodedOrEncodedBlock::Encoded(block) => block.hash,
         }
     }
 
     /// Returns whether the block's receipts are missing: see [`StoredBlock::receipts_lost`].
     pub fn receipts_lost(&self) -> bool {
         match &self.0 {
-            BlockForm::Decoded(stored) => stored.receipts_lost,
-            BlockForm::Encoded(block) => block.record.encoded_receipts().is_none(),
+            DecodedOrEncodedBlock::Decoded(stored) => stored.receipts_lost,
+            DecodedOrEncodedBlock::Encoded(block) => block.record.encoded_receipts().is_none(),
         }
     }
 
@@ -131,18 +133,22 @@ impl BlockReader {
     /// When the record is damaged.
     pub fn transaction(&self, index: usize) -> Result<Option<Tx>, StorageError> {
         match &self.0 {
-            BlockForm::Decoded(stored) => Ok(stored.block.transactions.get(index).cloned()),
-            BlockForm::Encoded(block) => block.note_if_damaged(block.transaction(index)),
+            DecodedOrEncodedBlock::Decoded(stored) => {
+                Ok(stored.block.transactions.get(index).cloned())
+            }
+            DecodedOrEncodedBlock::Encoded(block) => {
+                block.note_if_damaged(block.transaction(index))
+            }
         }
     }
 
     /// Returns the hash of the transaction at an index, without recovering its sender.
     pub(super) fn transaction_hash(&self, index: usize) -> Result<Option<B256>, StorageError> {
         match &self.0 {
-            BlockForm::Decoded(stored) => {
+            DecodedOrEncodedBlock::Decoded(stored) => {
                 Ok(stored.block.transactions.get(index).map(|tx| tx.hash()))
             }
-            BlockForm::Encoded(block) => {
+            DecodedOrEncodedBlock::Encoded(block) => {
                 let transactions = block.note_if_damaged(encoded_transactions(&block.record))?;
                 Ok(transactions.get(index).map(keccak256))
             }
@@ -155,14 +161,16 @@ impl BlockReader {
     /// When the record is damaged or the log fails.
     pub fn receipt(&self, index: usize) -> Result<Option<(Cow<'_, Receipt>, u64)>, StorageError> {
         match &self.0 {
-            BlockForm::Decoded(stored) => Ok(stored.receipts.get(index).map(|receipt| {
-                let earlier_receipts = stored.receipts.iter().take(index);
-                let first_log_index: u64 = earlier_receipts
-                    .map(|earlier| earlier.logs.len() as u64)
-                    .sum();
-                (Cow::Borrowed(receipt), first_log_index)
-            })),
-            BlockForm::Encoded(block) => {
+            DecodedOrEncodedBlock::Decoded(stored) => {
+                Ok(stored.receipts.get(index).map(|receipt| {
+                    let earlier_receipts = stored.receipts.iter().take(index);
+                    let first_log_index: u64 = earlier_receipts
+                        .map(|earlier| earlier.logs.len() as u64)
+                        .sum();
+                    (Cow::Borrowed(receipt), first_log_index)
+                }))
+            }
+            DecodedOrEncodedBlock::Encoded(block) => {
                 let found = block.note_if_damaged(block.receipt(index))?;
                 let Some((mut receipt, first_log_index)) = found else {
                     return Ok(None);
@@ -212,7 +220,7 @@ impl BlockReader {
             };
 
         match &self.0 {
-            BlockForm::Decoded(stored) => {
+            DecodedOrEncodedBlock::Decoded(stored) => {
                 let with_receipts = stored.block.transactions.iter().zip(&stored.receipts);
                 Ok(with_receipts
                     .enumerate()
@@ -220,7 +228,7 @@ impl BlockReader {
                         visit_receipt(index, &receipt.logs, &|| tx.hash())
                     }))
             }
-            BlockForm::Encoded(block) => {
+            DecodedOrEncodedBlock::Encoded(block) => {
                 let result = block.find_in_logs(|index, encoded_tx, logs| {
                     visit_receipt(index, logs, &|| keccak256(encoded_tx))
                 });

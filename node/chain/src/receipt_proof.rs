@@ -22,8 +22,8 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     error::ProofError,
-    prover::{ProofQuery, Unprovable, prove},
-    verified::{Assumption, Finality, ProvenChange, VerifiedReceipt},
+    prover::{ProofQuery, ReceiptUnprovable, prove},
+    verified::{FinalityEvidence, ProvenEpochChange, TrustAssumption, VerifiedReceipt},
     verifier::verify,
 };
 use crate::RawBlock;
@@ -42,14 +42,15 @@ pub struct ReceiptProof {
     genesis: Option<ClaimedGenesis>,
     /// The trie paths to the transaction and its receipt. Only the first page has them.
     #[serde(skip_serializing_if = "Option::is_none")]
-    inclusion: Option<Inclusion>,
+    inclusion: Option<ReceiptInclusionProof>,
     /// The blocks that begin epochs, the receipt's block and the trusted block, in ascending order.
     blocks: Vec<LightBlock>,
     /// Consecutive RLP headers from the trusted block downwards.
-    headers: Vec<Bytes>,
+    #[serde(rename = "headers")]
+    ancestor_headers: Vec<Bytes>,
     /// The query for the next page, unless this is the last one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub next: Option<ProofQuery>,
+    #[serde(rename = "next", skip_serializing_if = "Option::is_none")]
+    pub next_page_query: Option<ProofQuery>,
 }
 
 /// The genesis as a proof states it, before it is compared with anything trusted.
@@ -66,28 +67,35 @@ struct ClaimedGenesis {
 /// the root to the leaf that holds the value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Inclusion {
+struct ReceiptInclusionProof {
     height: Height,
     /// Index of the transaction in the block.
-    index: u32,
+    #[serde(rename = "index")]
+    transaction_index: u32,
     /// Path to the transaction.
-    transaction: Vec<Bytes>,
+    #[serde(rename = "transaction")]
+    transaction_trie_path: Vec<Bytes>,
     /// Path to its receipt.
-    receipt: Vec<Bytes>,
+    #[serde(rename = "receipt")]
+    receipt_trie_path: Vec<Bytes>,
     /// Path to the previous receipt; empty at index 0. Receipts hold cumulative gas, so two are
     /// needed to compute the gas of one transaction.
-    previous_receipt: Vec<Bytes>,
+    #[serde(rename = "previousReceipt")]
+    previous_receipt_trie_path: Vec<Bytes>,
 }
 
 /// A [`RawBlock`] without its transactions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct LightBlock {
     /// The epoch records that took effect directly below the block, each in borsh.
-    records: Vec<Bytes>,
+    #[serde(rename = "records")]
+    epoch_records: Vec<Bytes>,
     /// The block in RLP, with an empty list of transactions.
-    block: Bytes,
+    #[serde(rename = "block")]
+    rlp_without_transactions: Bytes,
     /// The proof of finality, in borsh.
-    proof: Bytes,
+    #[serde(rename = "proof")]
+    finality_proof: Bytes,
 }
 
 impl ReceiptProof {
@@ -118,8 +126,8 @@ impl ReceiptProof {
     /// Appends the next page.
     pub fn append(&mut self, page: Self) {
         self.blocks.extend(page.blocks);
-        self.headers.extend(page.headers);
-        self.next = page.next;
+        self.ancestor_headers.extend(page.ancestor_headers);
+        self.next_page_query = page.next_page_query;
     }
 
     /// Returns the genesis hash that the proof itself states. Verifying against that hash shows
@@ -138,30 +146,30 @@ impl LightBlock {
                 .into()
         }
 
-        let records = raw.records.iter().map(|signed| to_borsh(&**signed));
+        let records = raw.epoch_records.iter().map(|signed| to_borsh(&**signed));
         let without_transactions = Block::decode_with(&raw.block, |_| Ok(Vec::new()))?;
         Ok(Self {
-            records: records.collect(),
-            block: without_transactions.encode().into(),
-            proof: to_borsh(&raw.proof),
+            epoch_records: records.collect(),
+            rlp_without_transactions: without_transactions.encode().into(),
+            finality_proof: to_borsh(&raw.proof),
         })
     }
 
     /// Decodes the block, its records and its proof. Refuses a block that has transactions.
     fn decode(&self) -> Result<(RawBlock, Block), ProofError> {
         let records = self
-            .records
+            .epoch_records
             .iter()
             .map(|bytes| borsh::from_slice(bytes).map(Arc::new))
             .collect::<Result<_, _>>()
             .map_err(ProofError::malformed)?;
         let raw = RawBlock {
-            records,
-            block: self.block.clone(),
-            proof: borsh::from_slice(&self.proof).map_err(ProofError::malformed)?,
+            epoch_records: records,
+            block: self.rlp_without_transactions.clone(),
+            proof: borsh::from_slice(&self.finality_proof).map_err(ProofError::malformed)?,
         };
 
-        let block = Block::decode_with(&self.block, |transactions| {
+        let block = Block::decode_with(&self.rlp_without_transactions, |transactions| {
             if transactions.is_empty() {
                 Ok(Vec::new())
             } else {
@@ -173,9 +181,9 @@ impl LightBlock {
     }
 
     fn size(&self) -> usize {
-        self.records
+        self.epoch_records
             .iter()
-            .chain([&self.block, &self.proof])
+            .chain([&self.rlp_without_transactions, &self.finality_proof])
             .map(|bytes| bytes.len())
             .sum()
     }

@@ -88,25 +88,25 @@ pub(super) fn read_discarded_checkpoint(dir: &Path) -> Result<(Epoch, Height), S
 /// All recovery and forced records of the chain, one for each recovery. Only an index and the
 /// newest record are kept in memory.
 #[derive(Debug)]
-pub(super) struct RecordStore {
+pub(super) struct RecoveryRecordStore {
     dir: PathBuf,
     /// The base height and the epoch of each stored record.
-    index: BTreeSet<(Height, Epoch)>,
+    stored_bases_and_epochs: BTreeSet<(Height, Epoch)>,
     access: Access,
     /// Records that were added with read-only access, and so exist only in memory.
     unwritten_records: BTreeMap<Epoch, Arc<SignedRecord>>,
-    newest: Option<Arc<SignedRecord>>,
+    newest_record: Option<Arc<SignedRecord>>,
 }
 
-impl RecordStore {
+impl RecoveryRecordStore {
     pub(super) fn open(dir: &Path, access: Access) -> Result<Self, StorageError> {
         access.create_dir(dir)?;
         let mut store = Self {
             dir: dir.to_owned(),
-            index: BTreeSet::new(),
+            stored_bases_and_epochs: BTreeSet::new(),
             access,
             unwritten_records: BTreeMap::new(),
-            newest: None,
+            newest_record: None,
         };
         if !dir.exists() {
             return Ok(store);
@@ -155,14 +155,15 @@ impl RecordStore {
 
     fn add_to_index(&mut self, signed: Arc<SignedRecord>) {
         let epoch = signed.record.number;
-        self.index.insert((signed.record.base_height, epoch));
+        self.stored_bases_and_epochs
+            .insert((signed.record.base_height, epoch));
 
         let is_newest = self
-            .newest
+            .newest_record
             .as_ref()
             .is_none_or(|newest| newest.record.number <= epoch);
         if is_newest {
-            self.newest = Some(signed);
+            self.newest_record = Some(signed);
         }
     }
 
@@ -183,7 +184,7 @@ impl RecordStore {
     /// Stores a record that came with a block, unless it is stored already.
     pub(super) fn put_if_absent(&mut self, signed: &SignedRecord) -> Result<(), StorageError> {
         let key = (signed.record.base_height, signed.record.number);
-        if self.index.contains(&key) {
+        if self.stored_bases_and_epochs.contains(&key) {
             return Ok(());
         }
         self.put(&Arc::new(signed.clone()))
@@ -200,7 +201,7 @@ impl RecordStore {
         let mut total_bytes = 0;
 
         let keys_with_base = (base, Epoch(0))..=(base, Epoch(u64::MAX));
-        for (_, epoch) in self.index.range(keys_with_base) {
+        for (_, epoch) in self.stored_bases_and_epochs.range(keys_with_base) {
             let Some(signed) = self.read(*epoch)? else {
                 break;
             };
@@ -217,7 +218,7 @@ impl RecordStore {
     /// Returns the records whose base is at this height or above, in the order in which they took
     /// effect. Skips damaged records.
     pub(super) fn at_or_above_base(&self, base: Height) -> Result<Vec<SignedRecord>, StorageError> {
-        self.index
+        self.stored_bases_and_epochs
             .range((base, Epoch(0))..)
             .filter_map(|(_, epoch)| self.read(*epoch).transpose())
             .collect()
@@ -225,7 +226,7 @@ impl RecordStore {
 
     /// Returns the record with the highest epoch.
     pub(super) fn newest(&self) -> Option<Arc<SignedRecord>> {
-        self.newest.clone()
+        self.newest_record.clone()
     }
 }
 
@@ -241,10 +242,10 @@ fn epoch_of_file_name(file_name: &str) -> Option<Epoch> {
 
 /// The contents of the file that holds the staged draft.
 #[derive(BorshSerialize, BorshDeserialize)]
-struct StagedFile {
+struct StagedDraftFile {
     ballot: Ballot,
     draft: EpochRecord,
-    block: Option<Vec<u8>>,
+    adopted_block: Option<Vec<u8>>,
 }
 
 /// The staged draft, in memory and on disk.
@@ -257,13 +258,13 @@ pub(super) struct DraftStore {
 
 impl DraftStore {
     pub(super) fn open(path: &Path, access: Access) -> Result<Self, StorageError> {
-        let decode = StagedFile::try_from_slice;
+        let decode = StagedDraftFile::try_from_slice;
         let staged = match read_checksummed(path, STAGED_MAGIC, MAX_STAGED_BYTES, decode)? {
             None => None,
             Some(Ok(file)) => Some(Arc::new(StoredDraft {
                 ballot: file.ballot,
                 draft: file.draft,
-                block: file.block.map(Bytes::from),
+                adopted_block: file.adopted_block.map(Bytes::from),
             })),
             Some(Err(source)) => {
                 let path = path.to_owned();
@@ -287,10 +288,10 @@ impl DraftStore {
 
     /// Stores a draft durably, replacing the one that was staged before.
     pub(super) fn put(&mut self, staged: StoredDraft) -> Result<(), StorageError> {
-        let file = StagedFile {
+        let file = StagedDraftFile {
             ballot: staged.ballot,
             draft: staged.draft.clone(),
-            block: staged.block.as_ref().map(|block| block.to_vec()),
+            adopted_block: staged.adopted_block.as_ref().map(|block| block.to_vec()),
         };
         self.access
             .change(|| write_checksummed(&self.path, STAGED_MAGIC, &file))?;

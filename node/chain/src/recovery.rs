@@ -20,10 +20,10 @@ use std::sync::Arc;
 
 use alloy_primitives::Bytes;
 use axolotl_common::{
-    BlockProof, EpochRecord, Hash, Height, SignedRecord,
+    EpochRecord, FinalityProof, Hash, Height, SignedRecord,
     recovery::{
-        Ballot, BlockFault, ChainView, CheckDraft, ExecuteAdopted, ExecutedAdoptedBlock,
-        RecordValidationError, validate_draft, validate_record,
+        AdoptedBlockExecution, AdoptedBlockFault, Ballot, ChainView, DraftSignatureChecks,
+        ExecutedAdoptedBlock, RecordValidationError, validate_draft, validate_record,
     },
 };
 use axolotl_ledger::{Block, ExecutedBlock, ExecutionError, Unlimited, read_header};
@@ -35,7 +35,7 @@ use super::{
 };
 
 /// Why a record was not activated, or a draft not staged. The chain is unchanged.
-pub type RecordError = RecordValidationError<StorageError>;
+pub type RecordActivationError = RecordValidationError<StorageError>;
 
 /// The draft of a record that is not signed yet, as this node has staged it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub struct StoredDraft {
     /// The record, without its signature and acknowledgements.
     pub draft: EpochRecord,
     /// The encoded block that the draft adopts, unless this node's chain already holds it.
-    pub block: Option<Bytes>,
+    pub adopted_block: Option<Bytes>,
 }
 
 /// The result of activating a record.
@@ -61,7 +61,7 @@ pub enum RecordActivation {
     AlreadyInForce,
 }
 
-impl From<StorageError> for RecordError {
+impl From<StorageError> for RecordActivationError {
     fn from(error: StorageError) -> Self {
         Self::Storage(error)
     }
@@ -84,15 +84,15 @@ impl RecoveryRecords<'_> {
     /// Must be called on the thread that appends.
     ///
     /// # Errors
-    /// See [`RecordError`].
+    /// See [`RecordActivationError`].
     pub fn activate(
         &self,
         record: &SignedRecord,
         block: Option<&[u8]>,
-    ) -> Result<RecordActivation, RecordError> {
+    ) -> Result<RecordActivation, RecordActivationError> {
         self.shared.ensure_not_failed()?;
         let result = self.try_activate(record, block);
-        if let Err(RecordError::Storage(error)) = &result {
+        if let Err(RecordActivationError::Storage(error)) = &result {
             self.shared.remember_fatal_error(error);
         }
         result
@@ -106,16 +106,16 @@ impl RecoveryRecords<'_> {
     /// thread that appends.
     ///
     /// # Errors
-    /// See [`RecordError`].
+    /// See [`RecordActivationError`].
     pub fn stage(
         &self,
         ballot: Ballot,
         draft: &EpochRecord,
         block: Option<&[u8]>,
-    ) -> Result<(), RecordError> {
+    ) -> Result<(), RecordActivationError> {
         self.shared.ensure_not_failed()?;
         let result = self.try_stage(ballot, draft, block);
-        if let Err(RecordError::Storage(error)) = &result {
+        if let Err(RecordActivationError::Storage(error)) = &result {
             self.shared.remember_fatal_error(error);
         }
         result
@@ -149,18 +149,25 @@ impl RecoveryRecords<'_> {
         &self,
         signed: &SignedRecord,
         given_block: Option<&[u8]>,
-    ) -> Result<RecordActivation, RecordError> {
+    ) -> Result<RecordActivation, RecordActivationError> {
         let record = &signed.record;
         self.shared.publish()?;
         let tip_guard = self.shared.tip_lock.write();
         let tip = self.shared.tip();
 
         // The staged block can serve only if it was staged for the same base block.
-        let base_hash = record.handover.as_ref().map(|handover| handover.base);
+        let base_hash = record
+            .handover
+            .as_ref()
+            .map(|handover| handover.base_block_hash);
         let staged = self.shared.draft_store.lock().get();
         let staged_block = staged.as_ref().and_then(|staged| {
-            let staged_base_hash = staged.draft.handover.as_ref().map(|handover| handover.base);
-            let block = staged.block.as_ref()?;
+            let staged_base_hash = staged
+                .draft
+                .handover
+                .as_ref()
+                .map(|handover| handover.base_block_hash);
+            let block = staged.adopted_block.as_ref()?;
             (staged_base_hash == base_hash).then_some(&block[..])
         });
 
@@ -180,7 +187,7 @@ impl RecoveryRecords<'_> {
             Some(executed) => {
                 // Make the block durable before the record. After a crash, the record can be
                 // restored from the block's proof, but not the block from the record.
-                let proof = BlockProof::Record(Box::new((*signed).clone()));
+                let proof = FinalityProof::Record(Box::new((*signed).clone()));
                 self.shared.log_executed_block(&executed, &proof)?;
                 self.shared.block_log.sync().map_err(StorageError::from)?;
                 self.shared.record_store.lock().put(&signed)?;
@@ -216,7 +223,7 @@ impl RecoveryRecords<'_> {
         ballot: Ballot,
         draft: &EpochRecord,
         given_block: Option<&[u8]>,
-    ) -> Result<(), RecordError> {
+    ) -> Result<(), RecordActivationError> {
         self.shared.publish()?;
         let staged_ballot = self
             .shared
@@ -238,7 +245,7 @@ impl RecoveryRecords<'_> {
         Ok(self.shared.draft_store.lock().put(StoredDraft {
             ballot,
             draft: draft.clone(),
-            block,
+            adopted_block: block,
         })?)
     }
 
@@ -257,44 +264,49 @@ struct AdoptedBlockExecutor<'a> {
     shared: &'a SharedChainState,
 }
 
-impl CheckDraft for AdoptedBlockExecutor<'_> {}
+impl DraftSignatureChecks for AdoptedBlockExecutor<'_> {}
 
-impl ExecuteAdopted for AdoptedBlockExecutor<'_> {
+impl AdoptedBlockExecution for AdoptedBlockExecutor<'_> {
     type Executed = ExecutedBlock;
     type Error = StorageError;
 
-    fn hash(&self, block: &[u8]) -> Result<Hash, BlockFault> {
+    fn hash(&self, block: &[u8]) -> Result<Hash, AdoptedBlockFault> {
         // Apply only the size limit that holds at all heights. Execution checks the exact one.
         let ceiling = self.shared.spec.block_bytes_ceiling();
         if block.len() > axolotl_ledger::params::max_encoded_bytes(ceiling) {
-            return Err(BlockFault::Size(block.len()));
+            return Err(AdoptedBlockFault::Size(block.len()));
         }
 
         let header = read_header(block).map_err(undecodable)?;
         Ok(Hash(header.hash_slow().0))
     }
 
-    fn execute(&self, block: &[u8]) -> Result<ExecutedAdoptedBlock<ExecutedBlock>, RecordError> {
+    fn execute(
+        &self,
+        block: &[u8],
+    ) -> Result<ExecutedAdoptedBlock<ExecutedBlock>, RecordActivationError> {
         let spec = &self.shared.spec;
         let block = Block::decode(block, spec.chain.id, &|_| None).map_err(undecodable)?;
 
         let result = self.shared.execute(block, &Unlimited);
         let executed = result.map_err(|error| match error {
-            ExecutionError::Invalid(why) => BlockFault::Invalid {
+            ExecutionError::Invalid(why) => AdoptedBlockFault::Invalid {
                 detail: why.to_string(),
             }
             .into(),
-            ExecutionError::State(error) => RecordError::Storage(error.into()),
-            ExecutionError::UnknownFork(why) => RecordError::Storage(StorageError::fatal(why)),
+            ExecutionError::State(error) => RecordActivationError::Storage(error.into()),
+            ExecutionError::UnknownFork(why) => {
+                RecordActivationError::Storage(StorageError::fatal(why))
+            }
             ExecutionError::Interrupted => {
-                RecordError::Storage(StorageError::fatal(FatalFault::Interrupted))
+                RecordActivationError::Storage(StorageError::fatal(FatalFault::Interrupted))
             }
         })?;
 
         let planned_set = epochs::planned_validator_set(spec, &executed.block);
         Ok(ExecutedAdoptedBlock {
-            executed,
-            planned_set,
+            execution_result: executed,
+            carried_validator_set: planned_set,
         })
     }
 }

@@ -7,7 +7,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Instant};
 
 use alloy_primitives::{B256, Bytes};
-use axolotl_common::{BlockProof, BlockRanges, Hash, Height};
+use axolotl_common::{BlockRanges, FinalityProof, Hash, Height};
 use axolotl_ledger::{Block, Receipt, execution::reexecute_block, failures};
 use axolotl_storage::{
     block_log::{BlockLog, encode_receipts},
@@ -32,11 +32,11 @@ pub struct UnverifiedBlock {
     /// The encoded block.
     pub block: Bytes,
     /// Proof that the block is final.
-    pub proof: BlockProof,
+    pub proof: FinalityProof,
     /// The receipts, as [`Chain::raw_receipts`] returns them; `None` if no source has them.
     pub receipts: Option<Bytes>,
     /// The encoded [`failures`], if the block has any and a source knows them.
-    pub failures: Option<Vec<u8>>,
+    pub revert_reasons: Option<Vec<u8>>,
 }
 
 impl UnverifiedBlock {
@@ -65,7 +65,7 @@ impl UnverifiedBlock {
             block: record.block().to_vec().into(),
             proof,
             receipts: (!record.lacks_receipts()).then(|| receipts.to_vec().into()),
-            failures,
+            revert_reasons: failures,
         }))
     }
 
@@ -81,7 +81,7 @@ impl UnverifiedBlock {
         }
 
         if let Some(receipts) = &mut receipts
-            && let Some(encoded_failures) = &self.failures
+            && let Some(encoded_failures) = &self.revert_reasons
         {
             failures::attach(receipts, encoded_failures);
         }
@@ -92,11 +92,11 @@ impl UnverifiedBlock {
 /// Tracks damage in the block log and the state store, and repairs blocks. Returned by
 /// [`Chain::repairs`].
 #[derive(Clone, Copy, Debug)]
-pub struct Repairs<'a> {
+pub struct BlockRepairs<'a> {
     pub(super) chain: &'a Chain,
 }
 
-impl Repairs<'_> {
+impl BlockRepairs<'_> {
     /// Subscribes to the heights of blocks that were found damaged and are not repaired yet.
     pub fn subscribe_damaged(&self) -> watch::Receiver<BTreeSet<Height>> {
         self.chain.shared.damaged_heights.subscribe()
@@ -116,7 +116,7 @@ impl Repairs<'_> {
     /// block is final, because it is executed without a time limit.
     ///
     /// Returns `None` if that fails, for example because the parent's state is no longer kept.
-    pub fn recreate_receipts(&self, block: Bytes, proof: BlockProof) -> Option<UnverifiedBlock> {
+    pub fn recreate_receipts(&self, block: Bytes, proof: FinalityProof) -> Option<UnverifiedBlock> {
         let spec = self.chain.spec();
         let parent_height = Height(proof.height().0.checked_sub(1)?);
         let parent_state = self.chain.state(parent_height).ok()?;
@@ -130,7 +130,7 @@ impl Repairs<'_> {
             block,
             proof,
             receipts: Some(encode_receipts(&receipts).into()),
-            failures: failures::encode(&receipts),
+            revert_reasons: failures::encode(&receipts),
         })
     }
 
@@ -194,10 +194,10 @@ impl Repairs<'_> {
             _ => self.chain.epochs().validators_at(height)?,
         };
         match proof {
-            BlockProof::Certificate(certificate) => certificate
+            FinalityProof::Certificate(certificate) => certificate
                 .verify(&spec.chain, &validators)
                 .map_err(|why| refused(why.into()))?,
-            BlockProof::Record(signed) => {
+            FinalityProof::Record(signed) => {
                 if !is_signed_by_authority(
                     spec,
                     &validators,

@@ -12,7 +12,7 @@ use super::{
 
 /// One pass over the block log, from older to newer blocks.
 #[derive(Clone, Debug)]
-pub struct Scrub {
+pub struct BlockLogScrub {
     chain: Chain,
     /// Height of the block that the next step reads.
     next_height: Height,
@@ -25,13 +25,13 @@ pub struct Scrub {
 pub enum BlockScrubOutcome {
     /// The block is undamaged, and its record has this many bytes; 0 if the block was pruned.
     Intact(usize),
-    /// The block at this height is damaged; see [`Repairs::repair`](crate::Repairs::repair).
+    /// The block at this height is damaged; see [`BlockRepairs::repair`](crate::BlockRepairs::repair).
     Damaged(Height),
     /// Every block up to the head was read.
     End,
 }
 
-impl Scrub {
+impl BlockLogScrub {
     /// Starts a pass at the first block of the chain.
     pub fn new(chain: Chain) -> Self {
         Self {

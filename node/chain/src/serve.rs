@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use axolotl_common::{BlockProof, Height, SignedRecord};
+use axolotl_common::{FinalityProof, Height, SignedRecord};
 use axolotl_ledger::snapshot::{Part, PartLimits, PartRequest, read_part};
 use axolotl_storage::state_store::Base;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -55,14 +55,14 @@ pub enum SnapshotRequest {
     /// Asks for the next blocks that begin epochs, in ascending order up to the target block.
     Epochs {
         /// Height of the target block.
-        head: Height,
+        target_height: Height,
         /// Height of the last such block that the joiner already has.
-        after: Height,
+        last_known_epoch_block: Height,
     },
     /// Asks for a part of the state.
     Part {
         /// Height of the target block.
-        head: Height,
+        target_height: Height,
         /// Identifies the part.
         part: PartRequest,
     },
@@ -104,18 +104,18 @@ pub struct ServedBlock {
     ///
     /// A target block instead comes with the records directly above it, if there are any. They name
     /// the block as their base, and so prove it in an epoch that has no block yet.
-    pub records: Vec<SignedRecord>,
+    pub epoch_records: Vec<SignedRecord>,
     /// The encoded block.
     pub block: Vec<u8>,
     /// Proof of finality.
-    pub proof: BlockProof,
+    pub proof: FinalityProof,
 }
 
 impl From<RawBlock> for ServedBlock {
     fn from(raw: RawBlock) -> Self {
-        let records = raw.records.iter().map(|signed| (**signed).clone());
+        let records = raw.epoch_records.iter().map(|signed| (**signed).clone());
         Self {
-            records: records.collect(),
+            epoch_records: records.collect(),
             block: raw.block.to_vec(),
             proof: raw.proof,
         }
@@ -125,7 +125,7 @@ impl From<RawBlock> for ServedBlock {
 impl From<ServedBlock> for RawBlock {
     fn from(served: ServedBlock) -> Self {
         Self {
-            records: served.records.into_iter().map(Arc::new).collect(),
+            epoch_records: served.epoch_records.into_iter().map(Arc::new).collect(),
             block: served.block.into(),
             proof: served.proof,
         }
@@ -134,11 +134,11 @@ impl From<ServedBlock> for RawBlock {
 
 /// The checkpoints that are being served, newest last.
 #[derive(Debug, Default)]
-pub(super) struct ServedCheckpoints(Vec<ServedView>);
+pub(super) struct ServedCheckpoints(Vec<ServedCheckpointView>);
 
 /// The view of one checkpoint, and the times that decide when it expires.
 #[derive(Debug)]
-struct ServedView {
+struct ServedCheckpointView {
     base: Arc<Base>,
     /// The time from which [`SERVED_CHECKPOINT_TTL`] is counted.
     ttl_started_at: Instant,
@@ -150,7 +150,7 @@ struct ServedView {
 
 /// The priority of a node that requests state sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StateSyncRequester {
+pub enum StateSyncPriority {
     /// A node that has a seat or may get one. Healing may be waiting for this node, so it displaces
     /// other joiners, and has no time limit as long as it keeps downloading.
     Approved,
@@ -158,11 +158,11 @@ pub enum StateSyncRequester {
     Other,
 }
 
-impl ServedView {
+impl ServedCheckpointView {
     /// Records a request for this checkpoint, and returns the view to answer it from.
-    fn serve(&mut self, requester: StateSyncRequester, now: Instant) -> Arc<Base> {
+    fn serve(&mut self, requester: StateSyncPriority, now: Instant) -> Arc<Base> {
         self.last_request_at = now;
-        if requester == StateSyncRequester::Approved {
+        if requester == StateSyncPriority::Approved {
             self.last_approved_request_at = Some(now);
         }
         Arc::clone(&self.base)
@@ -179,7 +179,7 @@ impl ServedCheckpoints {
     pub(super) fn at(
         &mut self,
         height: Height,
-        requester: StateSyncRequester,
+        requester: StateSyncPriority,
         now: Instant,
     ) -> Option<Arc<Base>> {
         Some(self.find_view(height)?.serve(requester, now))
@@ -190,17 +190,17 @@ impl ServedCheckpoints {
     pub(super) fn advance(
         &mut self,
         height: Height,
-        requester: StateSyncRequester,
+        requester: StateSyncPriority,
         now: Instant,
     ) -> Option<Arc<Base>> {
         let view = self.find_view(height)?;
-        if requester == StateSyncRequester::Approved {
+        if requester == StateSyncPriority::Approved {
             view.ttl_started_at = now;
         }
         Some(view.serve(requester, now))
     }
 
-    fn find_view(&mut self, height: Height) -> Option<&mut ServedView> {
+    fn find_view(&mut self, height: Height) -> Option<&mut ServedCheckpointView> {
         self.0
             .iter_mut()
             .find(|view| view.base.height() == height.0)
@@ -211,7 +211,7 @@ impl ServedCheckpoints {
     pub(super) fn begin(
         &mut self,
         newest: &Arc<Base>,
-        requester: StateSyncRequester,
+        requester: StateSyncPriority,
         now: Instant,
     ) -> Option<Arc<Base>> {
         self.expire(now);
@@ -226,7 +226,7 @@ impl ServedCheckpoints {
 
         // An approved node may evict the oldest view that no other approved node is using.
         if self.0.len() >= MAX_SERVED_CHECKPOINTS {
-            if requester != StateSyncRequester::Approved {
+            if requester != StateSyncPriority::Approved {
                 return None;
             }
             let evicted_index = self
@@ -236,7 +236,7 @@ impl ServedCheckpoints {
             self.0.remove(evicted_index);
         }
 
-        self.0.push(ServedView {
+        self.0.push(ServedCheckpointView {
             base: Arc::clone(newest),
             ttl_started_at: now,
             last_request_at: now,
@@ -270,7 +270,7 @@ impl ServedCheckpoints {
 pub fn serve_snapshot(
     chain: &Chain,
     request: &SnapshotRequest,
-    requester: StateSyncRequester,
+    requester: StateSyncPriority,
 ) -> Result<Option<SnapshotAnswer>, StorageError> {
     let now = Instant::now();
     match request {
@@ -285,7 +285,14 @@ pub fn serve_snapshot(
             Ok(target_block.map(|block| SnapshotAnswer::Head(block.into())))
         }
         SnapshotRequest::Failures(_) => serve_from(chain, &chain.shared.layers.base(), request),
-        SnapshotRequest::Epochs { head, .. } | SnapshotRequest::Part { head, .. } => {
+        SnapshotRequest::Epochs {
+            target_height: head,
+            ..
+        }
+        | SnapshotRequest::Part {
+            target_height: head,
+            ..
+        } => {
             let Some(base) = chain
                 .shared
                 .served_checkpoints
@@ -304,7 +311,7 @@ pub fn serve_snapshot(
 fn select_checkpoint(
     chain: &Chain,
     resumed_height: Option<Height>,
-    requester: StateSyncRequester,
+    requester: StateSyncPriority,
     now: Instant,
 ) -> Result<Option<Arc<Base>>, StorageError> {
     let served = &chain.shared.served_checkpoints;
@@ -392,7 +399,10 @@ pub(super) fn serve_from(
             Ok(target_block.map(|block| SnapshotAnswer::Head(block.into())))
         }
 
-        SnapshotRequest::Epochs { after, .. } => {
+        SnapshotRequest::Epochs {
+            last_known_epoch_block: after,
+            ..
+        } => {
             let mut blocks: Vec<ServedBlock> = Vec::new();
             let mut total_bytes = 0;
             for height in base.epoch_blocks(after.0, MAX_EPOCHS_ANSWER_BLOCKS)? {

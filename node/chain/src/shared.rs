@@ -12,7 +12,9 @@ use std::{
 };
 
 use alloy_primitives::{B256, Bytes};
-use axolotl_common::{BlockProof, Epoch, Height, ParamsSchedule, limits::MAX_RECORDS_AHEAD_BYTES};
+use axolotl_common::{
+    Epoch, FinalityProof, Height, ParamsSchedule, limits::MAX_RECORDS_AHEAD_BYTES,
+};
 use axolotl_ledger::{
     Block, ChainSpec, Cores, ExecutedBlock, ExecutionError, FlatState, Receipt, StateError,
     TimeLimit, execute_block, failures, receipts::are_receipts_of,
@@ -29,15 +31,15 @@ use super::{
     ChainMetrics, FatalFault, Head, RawBlock, StateUnavailable, StorageError, StorageOptions,
     StoredBlock,
     cache::BlockCache,
-    checkpoint::{Checkpointer, Checkpoints},
+    checkpoint::{CheckpointScheduler, Checkpointer},
     epochs::Tip,
     error::RepairFault,
     follow::begins_epoch,
     format::enable_compact_formats_if_allowed,
-    layers::{Layers, StateAt},
+    layers::{LayeredState, StateAt},
     open::{STATE_FILE, decode_stored_block},
     priority::at_low_priority,
-    records::{DraftStore, RecordStore},
+    records::{DraftStore, RecoveryRecordStore},
     serve::ServedCheckpoints,
 };
 
@@ -52,7 +54,7 @@ pub(super) struct SharedChainState {
     pub(super) dir: PathBuf,
     pub(super) options: StorageOptions,
     pub(super) cores: Cores,
-    pub(super) layers: Arc<Layers>,
+    pub(super) layers: Arc<LayeredState>,
     /// Whether the state store is empty, because the node waits for the state of a peer.
     pub(super) lacks_state: AtomicBool,
     /// Whether the state stores that were set aside for a rebuild or a migration are all deleted.
@@ -75,7 +77,7 @@ pub(super) struct SharedChainState {
     /// Held while the lowest height with a block changes: by state sync, backfill or pruning.
     pub(super) oldest_block_lock: Mutex<()>,
     pub(super) checkpointer: Mutex<Checkpointer>,
-    pub(super) record_store: Mutex<RecordStore>,
+    pub(super) record_store: Mutex<RecoveryRecordStore>,
     pub(super) draft_store: Mutex<DraftStore>,
     /// Heights of the blocks that were found damaged and have not been repaired yet.
     pub(super) damaged_heights: watch::Sender<BTreeSet<Height>>,
@@ -119,8 +121,8 @@ impl SharedChainState {
         execute(&tip, &self.state_at(tip.header.number))
     }
 
-    pub(super) fn checkpoints(&self) -> Checkpoints<'_> {
-        Checkpoints { shared: self }
+    pub(super) fn checkpoints(&self) -> CheckpointScheduler<'_> {
+        CheckpointScheduler { shared: self }
     }
 
     pub(super) fn tip(&self) -> Tip {
@@ -185,7 +187,7 @@ impl SharedChainState {
     pub(super) fn append(
         &self,
         executed: ExecutedBlock,
-        proof: BlockProof,
+        proof: FinalityProof,
     ) -> Result<(), StorageError> {
         let _tip_guard = self.tip_lock.write();
         let tip = self.tip().head;
@@ -201,7 +203,7 @@ impl SharedChainState {
 
         // A recovery or forced record changes the epoch without changing the tip's hash. A block
         // that lacks the record was executed before that, and belongs to the previous epoch.
-        if let Some(due_record) = &tip.due_record {
+        if let Some(due_record) = &tip.record_awaiting_next_block {
             let carried_epoch = executed.block.record().map(|signed| signed.record.number);
             if carried_epoch != Some(due_record.record.number) {
                 return Err(not_on_tip());
@@ -216,7 +218,7 @@ impl SharedChainState {
     pub(super) fn log_executed_block(
         &self,
         executed: &ExecutedBlock,
-        proof: &BlockProof,
+        proof: &FinalityProof,
     ) -> Result<(), StorageError> {
         let receipts = Some(&executed.receipts[..]);
         self.log_block(&executed.block, &executed.bytes, proof, receipts)
@@ -227,7 +229,7 @@ impl SharedChainState {
         &self,
         block: &Block,
         encoded_block: &[u8],
-        proof: &BlockProof,
+        proof: &FinalityProof,
         receipts: Option<&[Receipt]>,
     ) -> Result<(), StorageError> {
         let senders: Vec<_> = block.transactions.iter().map(|tx| tx.sender()).collect();
@@ -245,7 +247,7 @@ impl SharedChainState {
     pub(super) fn apply(
         &self,
         executed: ExecutedBlock,
-        proof: BlockProof,
+        proof: FinalityProof,
     ) -> Result<(), StorageError> {
         let tip = self.tip();
         let ExecutedBlock {
@@ -376,7 +378,7 @@ impl SharedChainState {
         let proof = record.proof().map_err(|why| damage_error(&record, why))?;
         let parent_height = Height(height.0 - 1);
         Ok(Some(RawBlock {
-            records: self
+            epoch_records: self
                 .record_store
                 .lock()
                 .at_base(parent_height, MAX_RECORDS_AHEAD_BYTES)?,
@@ -401,7 +403,7 @@ impl SharedChainState {
         if let Some(block) = &mut block
             && !records_above.is_empty()
         {
-            block.records = records_above;
+            block.epoch_records = records_above;
         }
         Ok(block)
     }
@@ -452,7 +454,7 @@ pub(super) fn decode_verified_receipts(
 pub(super) fn damage_error(record: &BlockRecord, why: RecordFault) -> StorageError {
     StorageError::Damaged {
         height: record.height(),
-        position: 0,
+        block_log_offset: 0,
         why,
     }
 }

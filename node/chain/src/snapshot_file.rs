@@ -37,9 +37,10 @@ use axolotl_ledger::{
 };
 
 use self::{
-    check::{EpochCheck, ProvenEpochs},
+    check::{ProvenEpochs, SnapshotEpochVerifier},
     format::{
-        FailuresByHeight, RecordReader, SnapshotFileBlock, SnapshotTotals, VERSION, with_failures,
+        RecordReader, RevertReasonsByHeight, SnapshotFileBlock, SnapshotTotals, VERSION,
+        with_failures,
     },
     recorder::SnapshotRecorder,
 };
@@ -131,15 +132,15 @@ pub struct SnapshotContents {
     /// Number of storage slots in all accounts.
     pub slots: u64,
     /// Number of blocks that begin epochs.
-    pub epochs: u64,
+    pub epoch_block_count: u64,
     /// Number of consecutive blocks, with their receipts, directly below the block at `height`.
-    pub older_blocks: u64,
+    pub older_block_count: u64,
 }
 
 impl SnapshotContents {
     /// Returns the height from which on the file holds every block.
     pub fn oldest_block(&self) -> Height {
-        Height(self.height.0 - self.older_blocks)
+        Height(self.height.0 - self.older_block_count)
     }
 }
 
@@ -268,7 +269,7 @@ trait SnapshotFileSource {
     fn older(&mut self) -> Result<Vec<SnapshotFileBlock>, SnapshotFileError>;
 
     /// Returns the failures of the blocks whose receipts were returned last.
-    fn failures(&mut self) -> Result<FailuresByHeight, SnapshotFileError>;
+    fn failures(&mut self) -> Result<RevertReasonsByHeight, SnapshotFileError>;
 
     /// Ends the snapshot. `counts` says how much the sink has received.
     fn end(&mut self, counts: SnapshotTotals) -> Result<(), SnapshotFileError>;
@@ -298,7 +299,7 @@ fn transfer(
     // Transfer the state.
     while let Some(part_request) = state_sink.next_request() {
         let request = SnapshotRequest::Part {
-            head: height,
+            target_height: height,
             part: part_request.clone(),
         };
         let SnapshotAnswer::Part(part) = source.ask(request)? else {
@@ -316,7 +317,7 @@ fn transfer(
     let mut counts = SnapshotTotals {
         accounts: complete_state.accounts,
         slots: complete_state.slots,
-        epochs: epoch_block_count,
+        epoch_block_count,
         older_blocks: 0,
     };
 
@@ -352,8 +353,8 @@ fn transfer(
         state_root: header.state_root,
         accounts: counts.accounts,
         slots: counts.slots,
-        epochs: counts.epochs,
-        older_blocks: counts.older_blocks,
+        epoch_block_count: counts.epoch_block_count,
+        older_block_count: counts.older_blocks,
     })
 }
 
@@ -366,8 +367,8 @@ fn transfer_epoch_blocks(
     let mut block_count = 0;
     loop {
         let request = SnapshotRequest::Epochs {
-            head: target_height,
-            after: walk.height(),
+            target_height,
+            last_known_epoch_block: walk.height(),
         };
         let SnapshotAnswer::Epochs(blocks) = source.ask(request)? else {
             return Err(wrong_answer_kind());
@@ -436,9 +437,9 @@ pub fn verify_state(
 ) -> Result<HistoryVerifier, SnapshotFileError> {
     let source = RecordReader::new(file, spec.genesis_hash_block())?;
     let mut proven = ProvenEpochs::new(spec);
-    let check = EpochCheck::new(spec.clone(), &mut proven);
+    let check = SnapshotEpochVerifier::new(spec.clone(), &mut proven);
 
-    transfer(&mut StateOnly(source), check, &mut |_| {})?;
+    transfer(&mut StateOnlySnapshotSource(source), check, &mut |_| {})?;
     Ok(HistoryVerifier(proven.follower))
 }
 
@@ -471,9 +472,9 @@ pub fn read_snapshot_blocks(
 }
 
 /// Wraps a source so that it ends after the state, and its older blocks stay unread.
-struct StateOnly<S>(S);
+struct StateOnlySnapshotSource<S>(S);
 
-impl<S: SnapshotFileSource> SnapshotFileSource for StateOnly<S> {
+impl<S: SnapshotFileSource> SnapshotFileSource for StateOnlySnapshotSource<S> {
     fn ask(&mut self, request: SnapshotRequest) -> Result<SnapshotAnswer, SnapshotFileError> {
         self.0.ask(request)
     }
@@ -486,7 +487,7 @@ impl<S: SnapshotFileSource> SnapshotFileSource for StateOnly<S> {
         Ok(Vec::new())
     }
 
-    fn failures(&mut self) -> Result<FailuresByHeight, SnapshotFileError> {
+    fn failures(&mut self) -> Result<RevertReasonsByHeight, SnapshotFileError> {
         self.0.failures()
     }
 
@@ -502,7 +503,7 @@ fn verify_file(
 ) -> Result<(SnapshotContents, ProvenEpochs), SnapshotFileError> {
     let mut source = RecordReader::new(file, spec.genesis_hash_block())?;
     let mut proven = ProvenEpochs::new(spec);
-    let check = EpochCheck::new(spec.clone(), &mut proven);
+    let check = SnapshotEpochVerifier::new(spec.clone(), &mut proven);
 
     let contents = transfer(&mut source, check, &mut |_| {})?;
     Ok((contents, proven))
@@ -528,7 +529,7 @@ impl SnapshotFiles<'_> {
         report: &mut dyn FnMut(ExportProgress),
     ) -> Result<SnapshotContents, SnapshotFileError> {
         let mut proven = ProvenEpochs::new(self.chain.spec());
-        let check = EpochCheck::new(self.chain.spec().clone(), &mut proven);
+        let check = SnapshotEpochVerifier::new(self.chain.spec().clone(), &mut proven);
         self.write_snapshot(file, with_blocks, check, report)
     }
 
@@ -543,7 +544,8 @@ impl SnapshotFiles<'_> {
         with_blocks: bool,
     ) -> Result<SnapshotContents, SnapshotFileError> {
         let mut proven = ProvenEpochs::new(self.chain.spec());
-        let check = EpochCheck::new(self.chain.spec().clone(), &mut proven).skipping_older_blocks();
+        let check = SnapshotEpochVerifier::new(self.chain.spec().clone(), &mut proven)
+            .skipping_older_blocks();
         self.write_snapshot(stream, with_blocks, check, &mut |_| {})
     }
 
@@ -551,7 +553,7 @@ impl SnapshotFiles<'_> {
         &self,
         file: &mut dyn Write,
         with_blocks: bool,
-        check: EpochCheck<'_>,
+        check: SnapshotEpochVerifier<'_>,
         report: &mut dyn FnMut(ExportProgress),
     ) -> Result<SnapshotContents, SnapshotFileError> {
         let mut recorder = SnapshotRecorder::new(self.chain, file, with_blocks)?;
@@ -580,6 +582,6 @@ impl SnapshotFiles<'_> {
     pub fn import_state(&self, file: &mut dyn Read) -> Result<SnapshotContents, SnapshotFileError> {
         let source = RecordReader::new(file, self.chain.spec().genesis_hash_block())?;
         let walk = EpochWalk::new(self.chain.clone());
-        transfer(&mut StateOnly(source), walk, &mut |_| {})
+        transfer(&mut StateOnlySnapshotSource(source), walk, &mut |_| {})
     }
 }

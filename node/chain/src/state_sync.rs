@@ -41,7 +41,7 @@ use self::writer::StateSyncWriter;
 use super::{
     Chain, RawBlock, SharedChainState, StorageError, StorageOptions,
     error::RepairFault,
-    follow::{EpochFollower, FollowFault, begins_epoch},
+    follow::{EpochFollowFault, EpochFollower, begins_epoch},
     open::{STATE_FILE, clear_obsolete_draft, open_store},
     shared::decode_verified_receipts,
 };
@@ -54,7 +54,7 @@ const DOWNLOAD_FILE: &str = "copy.redb";
 pub enum StateSyncFault {
     /// A block does not follow from the blocks before it. The peer is at fault.
     #[error(transparent)]
-    Follow(#[from] FollowFault),
+    Follow(#[from] EpochFollowFault),
     /// The receipts do not match the target block. The peer is at fault.
     #[error(transparent)]
     Receipts(#[from] RepairFault),
@@ -62,14 +62,16 @@ pub enum StateSyncFault {
     #[error("block {0} differs from this node's block: one of the two chains is a fork")]
     ConflictingBlock(Height),
     /// The target block is proven only by an epoch that has ended, whose keys may have leaked.
-    #[error("block {height} is from epoch {found}, but epoch {trusted} is in force")]
+    #[error(
+        "block {height} is from epoch {block_epoch}, but epoch {newest_known_epoch} is in force"
+    )]
     OldEpoch {
         /// Height of the block.
         height: Height,
         /// Epoch that proves the block.
-        found: Epoch,
+        block_epoch: Epoch,
         /// The newest epoch that this node knows of.
-        trusted: Epoch,
+        newest_known_epoch: Epoch,
     },
     /// A part of the state is invalid. The peer is at fault.
     #[error("invalid state chunk: {0}")]
@@ -116,11 +118,11 @@ pub struct EpochWalk {
     /// Heights of the verified blocks that begin epochs.
     epoch_block_heights: Vec<u64>,
     /// The hashes that the blocks which begin epochs must have, if they are known in advance.
-    expected_hashes: Option<Vec<B256>>,
+    expected_epoch_block_hashes: Option<Vec<B256>>,
     /// The peer that serves the state.
-    peer: Option<PublicKey>,
+    serving_peer: Option<PublicKey>,
     /// The oldest epoch that may prove the target block.
-    min_epoch: Epoch,
+    oldest_acceptable_epoch: Epoch,
 }
 
 impl EpochWalk {
@@ -130,9 +132,9 @@ impl EpochWalk {
             follower: EpochFollower::new(chain.spec().clone()),
             chain,
             epoch_block_heights: Vec::new(),
-            expected_hashes: None,
-            peer: None,
-            min_epoch: Epoch(0),
+            expected_epoch_block_hashes: None,
+            serving_peer: None,
+            oldest_acceptable_epoch: Epoch(0),
         }
     }
 
@@ -141,8 +143,8 @@ impl EpochWalk {
     /// epoch's keys can sign another continuation of the chain.
     pub fn with_peer(self, peer: PublicKey, newest_known_epoch: Epoch) -> Self {
         Self {
-            peer: Some(peer),
-            min_epoch: newest_known_epoch,
+            serving_peer: Some(peer),
+            oldest_acceptable_epoch: newest_known_epoch,
             ..self
         }
     }
@@ -151,7 +153,7 @@ impl EpochWalk {
     /// verified.
     pub fn with_expected_blocks(self, block_hashes: Vec<B256>) -> Self {
         Self {
-            expected_hashes: Some(block_hashes),
+            expected_epoch_block_hashes: Some(block_hashes),
             ..self
         }
     }
@@ -168,10 +170,10 @@ impl EpochWalk {
     /// If the block does not follow, conflicts with one of this node's blocks, or the disk fails.
     pub fn follow(&mut self, raw: &RawBlock) -> Result<(), StateSyncFault> {
         let block = self.follower.follow(raw)?;
-        if let Some(expected_hashes) = &self.expected_hashes
+        if let Some(expected_hashes) = &self.expected_epoch_block_hashes
             && expected_hashes.get(self.epoch_block_heights.len()) != Some(&block.hash())
         {
-            return Err(FollowFault::OutOfOrder(Height(block.header.number)).into());
+            return Err(EpochFollowFault::OutOfOrder(Height(block.header.number)).into());
         }
 
         self.chain.state_sync().log_epoch_block(raw, &block)?;
@@ -193,11 +195,11 @@ impl EpochWalk {
         let height = block.header.number;
 
         let epoch = raw.vouching_epoch_given(&self.follower.tip().head.validators);
-        if epoch < self.min_epoch {
+        if epoch < self.oldest_acceptable_epoch {
             return Err(StateSyncFault::OldEpoch {
                 height: Height(height),
-                found: epoch,
-                trusted: self.min_epoch,
+                block_epoch: epoch,
+                newest_known_epoch: self.oldest_acceptable_epoch,
             });
         }
 
@@ -359,7 +361,7 @@ impl StateSyncDownload {
         let saved = SavedDownload {
             height: self.block.header.number,
             block: self.block.hash().0,
-            peer: self.walk.peer,
+            peer: self.walk.serving_peer,
             download: self.download.clone(),
         };
         let progress = borsh::to_vec(&saved).expect("writing to a Vec does not fail");
@@ -475,7 +477,7 @@ impl StateSync<'_> {
         block: &Block,
         receipts: Option<&[Receipt]>,
     ) -> Result<(), StorageError> {
-        for signed in &raw.records {
+        for signed in &raw.epoch_records {
             self.shared.record_store.lock().put_if_absent(signed)?;
         }
         if let Some(signed) = raw.proof.record() {

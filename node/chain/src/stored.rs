@@ -22,7 +22,7 @@ const MAX_ANSWER_BYTES: usize = 2 << 20;
 /// A node's request to a history reader. The two may run different releases, so new variants must
 /// be added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub enum StoredRequest {
+pub enum StoredHistoryRequest {
     /// Asks for consecutive blocks, by first height and count. The answer is a list of
     /// [`ServedBlock`], without the epoch records between the blocks.
     Blocks(Height, u32),
@@ -45,7 +45,7 @@ pub trait StoredHistory: Send {
     /// Backfill reads runs of ascending heights, and each run lies below the previous one.
     fn read(&mut self, height: Height) -> Option<UnverifiedBlock>;
 
-    /// Returns the encoded answer to an encoded [`StoredRequest`], or `None` if this release cannot
+    /// Returns the encoded answer to an encoded [`StoredHistoryRequest`], or `None` if this release cannot
     /// decode the request. An answer may cover only the first of the requested blocks.
     fn answer(&mut self, request: &[u8]) -> Option<Vec<u8>> {
         let heights_from = |first: Height, count: u32| {
@@ -54,12 +54,12 @@ pub trait StoredHistory: Send {
                 .map(Height)
         };
 
-        let answer = match StoredRequest::try_from_slice(request).ok()? {
-            StoredRequest::Blocks(first, count) => {
+        let answer = match StoredHistoryRequest::try_from_slice(request).ok()? {
+            StoredHistoryRequest::Blocks(first, count) => {
                 let blocks = heights_from(first, count)
                     .map_while(|height| self.read(height))
                     .map(|stored| ServedBlock {
-                        records: Vec::new(),
+                        epoch_records: Vec::new(),
                         block: stored.block.into(),
                         proof: stored.proof,
                     });
@@ -67,22 +67,22 @@ pub trait StoredHistory: Send {
                     take_fitting(blocks, |served| served.block.len() + served.proof.size());
                 borsh::to_vec(&fitting)
             }
-            StoredRequest::Receipts(first, count) => {
+            StoredHistoryRequest::Receipts(first, count) => {
                 let receipts = heights_from(first, count)
                     .map_while(|height| self.read(height)?.receipts)
                     .map(Vec::from);
                 borsh::to_vec(&take_fitting(receipts, Vec::len))
             }
-            StoredRequest::State(SnapshotRequest::Failures(heights)) => {
+            StoredHistoryRequest::State(SnapshotRequest::Failures(heights)) => {
                 let failures = heights
                     .into_iter()
                     .take(MAX_FAILURE_BLOCKS)
-                    .map(|height| self.read(height)?.failures);
+                    .map(|height| self.read(height)?.revert_reasons);
                 let fitting =
                     take_fitting(failures, |encoded| encoded.as_ref().map_or(0, Vec::len));
                 borsh::to_vec(&Some(SnapshotAnswer::Failures(fitting)))
             }
-            StoredRequest::State(_) => borsh::to_vec(&None::<SnapshotAnswer>),
+            StoredHistoryRequest::State(_) => borsh::to_vec(&None::<SnapshotAnswer>),
         };
         Some(answer.expect("writing to a Vec does not fail"))
     }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use axolotl_common::{
-    BlockProof, CommitCertificate, Epoch, EpochRecord, Height, SignedRecord, ValidatorSet,
+    CommitCertificate, Epoch, EpochRecord, FinalityProof, Height, SignedRecord, ValidatorSet,
     limits::MAX_RECORDS_AHEAD_BYTES,
 };
 use axolotl_ledger::{read_header, read_planned};
@@ -147,7 +147,7 @@ impl EpochHistory<'_> {
             None => None,
         };
         let governing_record = last_epoch_block.and_then(|stored| {
-            let adopting_record = stored.proof.as_ref().and_then(BlockProof::record);
+            let adopting_record = stored.proof.as_ref().and_then(FinalityProof::record);
             adopting_record.cloned().or_else(|| stored.block.record())
         });
 
@@ -180,7 +180,7 @@ impl EpochHistory<'_> {
         };
 
         let timestamp = read_header(&raw.block).map_or(0, |header| header.timestamp);
-        let records_below = raw.records.into_iter().map(Arc::unwrap_or_clone);
+        let records_below = raw.epoch_records.into_iter().map(Arc::unwrap_or_clone);
         let adopting_record = raw.proof.record().cloned();
         let records = records_below
             .chain(read_planned(&raw.block))

@@ -28,7 +28,7 @@ use crate::*;
 
 fn options(checkpoint_blocks: u64) -> StorageOptions {
     StorageOptions {
-        checkpoint_blocks,
+        blocks_per_checkpoint: checkpoint_blocks,
         checkpoint_interval: Duration::from_secs(3_600),
         ..StorageOptions::default()
     }
@@ -40,7 +40,7 @@ pub(crate) fn next_record(chain: &Chain, number: u64, kind: RecordKind) -> Epoch
     EpochRecord {
         number: Epoch(number),
         kind,
-        succeeds: head.validators.record_hash(),
+        predecessor_hash: head.validators.record_hash(),
         members: head.validators.members().to_vec(),
         base_height: head.height(),
         expiry_height: None,
@@ -95,7 +95,7 @@ fn a_reopened_chain_has_the_same_blocks_and_state() {
             let before = view(&chain);
             if closed {
                 chain.close().unwrap();
-                assert_eq!(chain.stats().checkpoint, 30);
+                assert_eq!(chain.stats().checkpoint_height, 30);
                 assert_eq!(view(&chain), before);
             }
             drop(chain);
@@ -374,7 +374,7 @@ fn a_planned_record_changes_the_validators_and_survives_reopening() {
     let record = EpochRecord {
         number: Epoch(4),
         kind: RecordKind::Planned,
-        succeeds: chain.head().validators.record_hash(),
+        predecessor_hash: chain.head().validators.record_hash(),
         members: members.to_vec(),
         base_height: Height(2),
         expiry_height: Some(Height(50)),

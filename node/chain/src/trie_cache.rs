@@ -24,7 +24,7 @@ use axolotl_storage::state_store::Base;
 use parking_lot::RwLock;
 use quick_cache::{Weighter, sync::Cache};
 
-pub use self::warm_up::WarmUp;
+pub use self::warm_up::CacheWarmUp;
 
 /// Longest prefix, in nibbles, whose bucket is cached: enough for billions of hashed keys. For each
 /// key that a checkpoint changes, every prefix up to this length must be looked up.
@@ -35,30 +35,30 @@ const ENTRY_OVERHEAD_BYTES: usize = 200;
 const TYPICAL_ENTRY_BYTES: usize = 1 << 10;
 
 /// All leaves under a prefix, in ascending order of their keys.
-type Bucket<V> = Arc<[(B256, V)]>;
+type TrieLeafBucket<V> = Arc<[(B256, V)]>;
 
 /// What the trie holds under a prefix: a branch, or a bucket of accounts or of storage slots.
 #[derive(Clone)]
 enum CachedTrieNode {
     Branch(Arc<Branch>),
-    Accounts(Bucket<Account>),
-    Slots(Bucket<U256>),
+    Accounts(TrieLeafBucket<Account>),
+    Slots(TrieLeafBucket<U256>),
 }
 
 /// The value of a leaf: an account, or the value of a storage slot.
 trait LeafValue: Copy {
     /// Wraps a bucket for the cache.
-    fn entry(bucket: Bucket<Self>) -> CachedTrieNode;
+    fn entry(bucket: TrieLeafBucket<Self>) -> CachedTrieNode;
     /// Unwraps a cached node, if it is a bucket of this type of leaf.
-    fn bucket(node: CachedTrieNode) -> Option<Bucket<Self>>;
+    fn bucket(node: CachedTrieNode) -> Option<TrieLeafBucket<Self>>;
 }
 
 impl LeafValue for Account {
-    fn entry(bucket: Bucket<Self>) -> CachedTrieNode {
+    fn entry(bucket: TrieLeafBucket<Self>) -> CachedTrieNode {
         CachedTrieNode::Accounts(bucket)
     }
 
-    fn bucket(node: CachedTrieNode) -> Option<Bucket<Self>> {
+    fn bucket(node: CachedTrieNode) -> Option<TrieLeafBucket<Self>> {
         match node {
             CachedTrieNode::Accounts(bucket) => Some(bucket),
             _ => None,
@@ -67,11 +67,11 @@ impl LeafValue for Account {
 }
 
 impl LeafValue for U256 {
-    fn entry(bucket: Bucket<Self>) -> CachedTrieNode {
+    fn entry(bucket: TrieLeafBucket<Self>) -> CachedTrieNode {
         CachedTrieNode::Slots(bucket)
     }
 
-    fn bucket(node: CachedTrieNode) -> Option<Bucket<Self>> {
+    fn bucket(node: CachedTrieNode) -> Option<TrieLeafBucket<Self>> {
         match node {
             CachedTrieNode::Slots(bucket) => Some(bucket),
             _ => None,
@@ -99,35 +99,35 @@ type TrieCacheEntries = Cache<BranchKey, CachedTrieNode, MemoryWeighter>;
 /// The cache that the views of successive checkpoints share.
 struct SharedTrieCache {
     /// The generation to which the entries belong. Read-locked while a view reads or adds an entry.
-    generation: RwLock<u64>,
+    cache_generation: RwLock<u64>,
     entries: TrieCacheEntries,
 }
 
 /// The state at a checkpoint, read through the cache.
-pub(super) struct CachedBase {
+pub(super) struct CachedCheckpointState {
     pub(super) base: Arc<Base>,
     /// This view may use the cache only while the cache is of this generation.
-    generation: u64,
+    cache_generation: u64,
     shared: Arc<SharedTrieCache>,
 }
 
-impl fmt::Debug for CachedBase {
+impl fmt::Debug for CachedCheckpointState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.base.fmt(f)
     }
 }
 
-impl CachedBase {
+impl CachedCheckpointState {
     /// Creates a view with an empty cache of at most `max_bytes`.
     pub(super) fn new(base: Base, max_bytes: usize) -> Self {
         let estimated_entries = max_bytes / TYPICAL_ENTRY_BYTES;
         let shared = SharedTrieCache {
-            generation: RwLock::new(0),
+            cache_generation: RwLock::new(0),
             entries: Cache::with_weighter(estimated_entries, max_bytes as u64, MemoryWeighter),
         };
         Self {
             base: Arc::new(base),
-            generation: 0,
+            cache_generation: 0,
             shared: Arc::new(shared),
         }
     }
@@ -136,7 +136,7 @@ impl CachedBase {
     pub(super) fn with_base(&self, base: Base) -> Self {
         Self {
             base: Arc::new(base),
-            generation: self.generation,
+            cache_generation: self.cache_generation,
             shared: Arc::clone(&self.shared),
         }
     }
@@ -145,11 +145,11 @@ impl CachedBase {
     /// a view of that checkpoint. Must be called at most once for each checkpoint.
     pub(super) fn advance_to(&self, base: Base, diff: &StateDiff) -> Self {
         let shared = Arc::clone(&self.shared);
-        let generation = self.generation + 1;
+        let generation = self.cache_generation + 1;
 
         // No view has the new generation until this function returns. So all readers bypass the
         // cache while it is only partly updated.
-        *shared.generation.write() = generation;
+        *shared.cache_generation.write() = generation;
 
         for (key, account) in &diff.accounts {
             update_buckets(&shared.entries, None, *key, *account);
@@ -168,15 +168,15 @@ impl CachedBase {
 
         Self {
             base: Arc::new(base),
-            generation,
+            cache_generation: generation,
             shared,
         }
     }
 
     /// Calls `access` with the cache's entries, unless they belong to another checkpoint.
     fn with_entries<T>(&self, access: impl FnOnce(&TrieCacheEntries) -> T) -> Option<T> {
-        let generation = self.shared.generation.read();
-        (*generation == self.generation).then(|| access(&self.shared.entries))
+        let generation = self.shared.cache_generation.read();
+        (*generation == self.cache_generation).then(|| access(&self.shared.entries))
     }
 
     fn get(&self, key: &BranchKey) -> Option<CachedTrieNode> {
@@ -240,7 +240,7 @@ fn update_buckets<V: LeafValue>(
 
         let leaves_before = bucket.iter().filter(|leaf| leaf.0 < key).copied();
         let leaves_after = bucket.iter().filter(|leaf| leaf.0 > key).copied();
-        let leaves: Bucket<V> = leaves_before
+        let leaves: TrieLeafBucket<V> = leaves_before
             .chain(value.map(|value| (key, value)))
             .chain(leaves_after)
             .collect();
@@ -260,7 +260,7 @@ fn replace_entry(entries: &TrieCacheEntries, key: BranchKey, node: Option<Cached
     }
 }
 
-impl FlatState for CachedBase {
+impl FlatState for CachedCheckpointState {
     fn account(&self, key: &B256) -> Result<Option<Account>, StateError> {
         self.base.account(key)
     }

@@ -5,7 +5,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use alloy_consensus::Header;
 use alloy_primitives::{B256, Bytes};
 use axolotl_common::{
-    BlockProof, CommitCertificate, Epoch, Height, PublicKey, SignedRecord, ValidatorSet,
+    CommitCertificate, Epoch, FinalityProof, Height, PublicKey, SignedRecord, ValidatorSet,
     membership::MAX_MEMBERS,
 };
 use axolotl_ledger::{Block, ChainSpec, Receipt, StateDiff, read_planned};
@@ -37,7 +37,7 @@ pub struct StorageOptions {
     /// Whether writes reach the disk.
     pub access: Access,
     /// Number of blocks after which a checkpoint is due.
-    pub checkpoint_blocks: u64,
+    pub blocks_per_checkpoint: u64,
     /// Time after the last checkpoint at which the next one is due.
     pub checkpoint_interval: Duration,
     /// A checkpoint is also due when the overlay, which holds the changes since the last one,
@@ -70,7 +70,7 @@ impl Default for StorageOptions {
     fn default() -> Self {
         Self {
             access: Access::ReadWrite,
-            checkpoint_blocks: 1_024,
+            blocks_per_checkpoint: 1_024,
             checkpoint_interval: Duration::from_secs(30),
             max_overlay_bytes: MIN_OVERLAY_BYTES,
             state_history: StateHistory::Time(Duration::from_secs(30 * 60)),
@@ -156,7 +156,7 @@ pub struct Head {
     /// a recovery or forced record on top of it.
     pub previous_validators: Option<Arc<ValidatorSet>>,
     /// The recovery or forced record that is in force and that the next block must carry.
-    pub due_record: Option<Arc<SignedRecord>>,
+    pub record_awaiting_next_block: Option<Arc<SignedRecord>>,
     /// The validator that built the block. `None` for the genesis block.
     pub last_builder: Option<PublicKey>,
     /// Highest generation of the authorities that signed the records up to this block. All
@@ -181,7 +181,7 @@ pub struct StoredBlock {
     /// Receipts of its transactions, in their order.
     pub receipts: Vec<Receipt>,
     /// Proof of finality. `None` for the genesis block.
-    pub proof: Option<BlockProof>,
+    pub proof: Option<FinalityProof>,
     /// Whether the block is stored without its receipts, for example because it was damaged and no
     /// peer had them.
     pub receipts_lost: bool,
@@ -192,11 +192,11 @@ pub struct StoredBlock {
 pub struct RawBlock {
     /// The recovery and forced records that took effect between the parent and this block, in
     /// order. The block whose state is served for state sync has those above it, if there are any.
-    pub records: Vec<Arc<SignedRecord>>,
+    pub epoch_records: Vec<Arc<SignedRecord>>,
     /// The encoded block.
     pub block: Bytes,
     /// Proof of finality.
-    pub proof: BlockProof,
+    pub proof: FinalityProof,
 }
 
 impl RawBlock {
@@ -236,11 +236,11 @@ impl RawBlock {
     /// Returns the highest epoch of the proof and of the records whose base is this block.
     fn epoch_of_proof(&self) -> Epoch {
         let proof_epoch = match &self.proof {
-            BlockProof::Certificate(certificate) => certificate.epoch,
-            BlockProof::Record(signed) => signed.record.number,
+            FinalityProof::Certificate(certificate) => certificate.epoch,
+            FinalityProof::Record(signed) => signed.record.number,
         };
 
-        self.records
+        self.epoch_records
             .iter()
             .filter(|signed| signed.record.base_height == self.proof.height())
             .map(|signed| signed.record.number)
@@ -249,7 +249,7 @@ impl RawBlock {
 
     /// Returns the approximate size on the wire, in bytes.
     pub fn size(&self) -> usize {
-        let record_bytes: usize = self.records.iter().map(|record| record.size()).sum();
+        let record_bytes: usize = self.epoch_records.iter().map(|record| record.size()).sum();
         self.block.len() + self.proof.size() + record_bytes
     }
 }
@@ -258,15 +258,15 @@ impl RawBlock {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChainStats {
     /// Height of the head.
-    pub head: u64,
+    pub head_height: u64,
     /// Height of the last checkpoint.
-    pub checkpoint: u64,
+    pub checkpoint_height: u64,
     /// Number of blocks since the last checkpoint.
     pub overlay_blocks: u64,
     /// Size of the changes in memory since the last checkpoint.
     pub overlay_bytes: usize,
     /// Lowest height whose state is kept.
-    pub oldest_state: u64,
+    pub oldest_state_height: u64,
     /// Number of blocks in the block cache.
     pub cached_blocks: usize,
     /// Approximate memory of the blocks in the block cache.

@@ -13,7 +13,7 @@
 //!
 //! The check is best effort: a rollback that nobody can detect counts as one Byzantine validator.
 //!
-//! A known loss is stored on disk as [`Amnesia`]. Once the node holds a final block above the loss,
+//! A known loss is stored on disk as [`KnownLogLosses`]. Once the node holds a final block above the loss,
 //! the check runs again. The node is then fit if nobody has a vote of its key for that block or a
 //! later one. So the check never passes while another process still signs with the same key.
 
@@ -42,18 +42,18 @@ const MAJORITY_TIMEOUT: Duration = Duration::from_secs(5);
 /// What a node knows that its consensus log has lost. This is stored on disk, because the peers
 /// that exposed the loss may be gone after a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct Amnesia {
+pub struct KnownLogLosses {
     /// The votes that the log lacks, or may lack.
-    pub lost_votes: Option<LostVotes>,
+    pub lost_votes: Option<VotesLostFromLog>,
     /// The highest epoch whose seal the log lacks.
     pub lost_seal: Option<Epoch>,
 }
 
 /// A node's own votes that its log lacks, or may lack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct LostVotes {
+pub struct VotesLostFromLog {
     /// The highest epoch and height that the loss is known to affect.
-    pub up_to: (Epoch, Height),
+    pub highest_affected_position: (Epoch, Height),
     /// The strongest evidence of the loss.
     pub evidence: LossEvidence,
 }
@@ -71,11 +71,11 @@ pub enum LossEvidence {
     Vote,
 }
 
-impl LostVotes {
+impl VotesLostFromLog {
     /// Returns the loss that is proved by a vote which the log lacks.
     pub(crate) fn proved_by(signed: &SignedVote) -> Self {
         Self {
-            up_to: (signed.vote.epoch, signed.vote.height),
+            highest_affected_position: (signed.vote.epoch, signed.vote.height),
             evidence: LossEvidence::Vote,
         }
     }
@@ -83,7 +83,9 @@ impl LostVotes {
     /// Combines two losses into one with the higher position and the stronger evidence.
     pub(crate) fn merge(self, other: Self) -> Self {
         Self {
-            up_to: self.up_to.max(other.up_to),
+            highest_affected_position: self
+                .highest_affected_position
+                .max(other.highest_affected_position),
             evidence: self.evidence.max(other.evidence),
         }
     }
@@ -105,7 +107,7 @@ pub struct AmnesiaAnswer {
 
 /// How far a node's own votes reach in its consensus log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LogEnd {
+pub struct OwnVoteLogRange {
     /// The height and epoch from which the log must hold all of the node's votes. Lower heights are
     /// decided, so a lost vote for one of them does no harm.
     pub complete_from: (Height, Epoch),
@@ -113,7 +115,7 @@ pub struct LogEnd {
     pub highest_own_vote: Option<SignedVote>,
 }
 
-impl LogEnd {
+impl OwnVoteLogRange {
     /// Returns whether the log should contain this vote of the node's key, but does not.
     pub fn lacks(&self, signed: &SignedVote) -> bool {
         let vote = &signed.vote;
@@ -160,18 +162,22 @@ enum AmnesiaPhase {
 pub(crate) struct AmnesiaCheck {
     started_at: Now,
     /// How far the node's own votes reached when the check started.
-    log_end: LogEnd,
+    log_end: OwnVoteLogRange,
     /// The lowest head height in each peer's answers. The key is the peer, and whether it was unfit
     /// when it answered.
     lowest_head_by_peer: BTreeMap<(PublicKey, bool), Height>,
     phase: AmnesiaPhase,
     /// The loss that keeps the node unfit until the check passes.
-    known_loss: Option<LostVotes>,
+    known_loss: Option<VotesLostFromLog>,
 }
 
 impl AmnesiaCheck {
     /// Creates the check of a process that has just started.
-    pub(crate) fn new(now: Now, log_end: LogEnd, known_loss: Option<LostVotes>) -> Self {
+    pub(crate) fn new(
+        now: Now,
+        log_end: OwnVoteLogRange,
+        known_loss: Option<VotesLostFromLog>,
+    ) -> Self {
         let phase = match known_loss.map(|loss| loss.evidence) {
             None => AmnesiaPhase::Asking,
             Some(LossEvidence::ShortLog) => AmnesiaPhase::AskingAll,
@@ -188,7 +194,7 @@ impl AmnesiaCheck {
     }
 
     /// Returns the loss that makes the node unfit, if there is one.
-    pub(crate) fn lost_votes(&self) -> Option<LostVotes> {
+    pub(crate) fn lost_votes(&self) -> Option<VotesLostFromLog> {
         self.known_loss
     }
 
@@ -200,7 +206,7 @@ impl AmnesiaCheck {
     /// Makes the node unfit, because its log lacks this vote. The caller has verified that the
     /// node's key signed the vote.
     pub(crate) fn note_lost_vote(&mut self, vote: &SignedVote) {
-        let new_loss = LostVotes::proved_by(vote);
+        let new_loss = VotesLostFromLog::proved_by(vote);
         self.known_loss = Some(
             self.known_loss
                 .map_or(new_loss, |known| known.merge(new_loss)),
@@ -220,7 +226,7 @@ impl AmnesiaCheck {
             return;
         };
 
-        let (lost_epoch, lost_height) = loss.up_to;
+        let (lost_epoch, lost_height) = loss.highest_affected_position;
         let loss_position = Frontier::new(lost_epoch, lost_height);
         let is_head_above_loss = Frontier::from(head).is_beyond(&loss_position);
         let may_start_again = matches!(
@@ -231,7 +237,7 @@ impl AmnesiaCheck {
         if may_start_again && is_head_above_loss && !mutant!(UnfitForGood) {
             // This node has not voted since the loss. Any vote of its key for the head or a later
             // block therefore shows a greater loss, or another process with the same key.
-            let log_end = LogEnd {
+            let log_end = OwnVoteLogRange {
                 complete_from: (head.height, head.epoch),
                 highest_own_vote: None,
             };
@@ -273,7 +279,7 @@ impl AmnesiaCheck {
             _ => self.log_end.highest_own_vote,
         };
 
-        let log_end = LogEnd {
+        let log_end = OwnVoteLogRange {
             highest_own_vote,
             ..self.log_end
         };

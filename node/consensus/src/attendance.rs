@@ -43,7 +43,7 @@ const CONNECTED_SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The latest vote that has arrived from one validator of the current epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LastVote {
+pub struct LastReceivedVote {
     /// The validator.
     pub validator: PublicKey,
     /// Highest height at which the validator has voted, capped at the current height. Until its
@@ -53,9 +53,9 @@ pub struct LastVote {
     pub last_seen_at: Now,
     /// Since when other validators' votes have been arriving for higher heights than this
     /// validator's. This node's own votes do not count here.
-    pub missing_since: Option<Now>,
+    pub behind_others_since: Option<Now>,
     /// Since when this node has been voting at higher heights than this validator.
-    pub unanswered_since: Option<Now>,
+    pub behind_this_node_since: Option<Now>,
 }
 
 /// The last vote that this node signed.
@@ -71,10 +71,10 @@ pub struct LastSignedVote {
 
 /// Records votes as they arrive. Has one entry for each validator of the current epoch.
 #[derive(Debug)]
-pub(crate) struct Attendance {
+pub(crate) struct VoteAttendance {
     own_key: PublicKey,
     current_height: Height,
-    last_votes: BTreeMap<PublicKey, LastVote>,
+    last_votes: BTreeMap<PublicKey, LastReceivedVote>,
     /// When recent heights ended, in ascending order. Sync skips heights, so an entry also covers
     /// those between the previous entry and its own.
     height_end_times: VecDeque<(Height, Now)>,
@@ -85,7 +85,7 @@ pub(crate) struct Attendance {
     equivocators: BTreeSet<PublicKey>,
 }
 
-impl Attendance {
+impl VoteAttendance {
     pub(crate) fn new(own_key: PublicKey) -> Self {
         Self {
             own_key,
@@ -120,12 +120,12 @@ impl Attendance {
         // A new validator starts as if it had just voted at the previous height. Otherwise it would
         // be silent before it had a chance to vote.
         for member in validators.members() {
-            let initial = LastVote {
+            let initial = LastReceivedVote {
                 validator: member.public_key,
                 height: Height(height.0.saturating_sub(1)),
                 last_seen_at: now,
-                missing_since: None,
-                unanswered_since: None,
+                behind_others_since: None,
+                behind_this_node_since: None,
             };
             self.last_votes.entry(member.public_key).or_insert(initial);
         }
@@ -144,7 +144,8 @@ impl Attendance {
         let vote_height = signed.vote.height.min(self.current_height);
 
         let own_key = self.own_key;
-        let is_other_peer = |last: &LastVote| last.validator != voter && last.validator != own_key;
+        let is_other_peer =
+            |last: &LastReceivedVote| last.validator != voter && last.validator != own_key;
         let highest_of_other_peers = self
             .last_votes
             .values()
@@ -163,13 +164,13 @@ impl Attendance {
         // from now on, and no longer from the time at which it first fell behind.
         let is_behind_peers = highest_of_other_peers > Some(last_of_voter.height);
         let is_behind_this_node = own_height > Some(last_of_voter.height);
-        last_of_voter.missing_since = is_behind_peers.then_some(now);
-        last_of_voter.unanswered_since = is_behind_this_node.then_some(now);
+        last_of_voter.behind_others_since = is_behind_peers.then_some(now);
+        last_of_voter.behind_this_node_since = is_behind_this_node.then_some(now);
 
         // Every peer that has not yet voted at this vote's height is now missing.
         for last in self.last_votes.values_mut() {
             if is_other_peer(last) && last.height < vote_height {
-                last.missing_since.get_or_insert(now);
+                last.behind_others_since.get_or_insert(now);
             }
         }
     }
@@ -195,7 +196,7 @@ impl Attendance {
                 last.height = last.height.max(vote.height);
                 last.last_seen_at = now;
             } else if last.height < vote.height {
-                last.unanswered_since.get_or_insert(now);
+                last.behind_this_node_since.get_or_insert(now);
             }
         }
     }
@@ -262,7 +263,7 @@ impl Attendance {
         let behind_since = self
             .last_votes
             .get(validator)
-            .and_then(|last| last.missing_since.or(last.unanswered_since));
+            .and_then(|last| last.behind_others_since.or(last.behind_this_node_since));
         let is_vote_overdue =
             behind_since.is_some_and(|since| now.saturating_sub(since) > LATE_VOTE_TIMEOUT);
 
@@ -276,7 +277,7 @@ impl Attendance {
     pub(crate) fn keeps_up(&self, validator: &PublicKey) -> bool {
         self.last_votes
             .get(validator)
-            .is_some_and(|last| last.missing_since.is_none())
+            .is_some_and(|last| last.behind_others_since.is_none())
     }
 
     /// Returns whether every other validator has voted at most [`MAX_LATE_HEIGHTS`] below `height`.
@@ -287,7 +288,7 @@ impl Attendance {
             .all(|last| last.height.0.saturating_add(MAX_LATE_HEIGHTS) >= height.0)
     }
 
-    pub(crate) fn last_votes(&self) -> impl Iterator<Item = &LastVote> {
+    pub(crate) fn last_votes(&self) -> impl Iterator<Item = &LastReceivedVote> {
         self.last_votes.values()
     }
 

@@ -19,7 +19,7 @@ const MAX_PROPOSALS_PER_BODY: usize = 64;
 
 /// How far a proposed block has been checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BodyState {
+pub(crate) enum BlockCheckState {
     /// The block waits for its execution.
     Unchecked,
     /// The application is executing the block.
@@ -32,7 +32,7 @@ pub(crate) enum BodyState {
 
 /// One proposal of a block. The core needs a separate verdict for each round that proposes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct BodyProposal {
+pub(crate) struct ProposalOfBlock {
     pub(crate) round: Round,
     pub(crate) valid_round: Option<Round>,
     pub(crate) proposer: PublicKey,
@@ -44,10 +44,10 @@ pub(crate) struct BodyProposal {
 #[derive(Clone, Debug)]
 pub(crate) struct ProposedBody {
     pub(crate) bytes: Bytes,
-    pub(crate) state: BodyState,
-    pub(crate) proposals: Vec<BodyProposal>,
+    pub(crate) state: BlockCheckState,
+    pub(crate) proposals: Vec<ProposalOfBlock>,
     /// The last round in which the block's execution ended without finding it valid or invalid.
-    pub(crate) inconclusive_round: Option<Round>,
+    pub(crate) last_unfinished_check_round: Option<Round>,
     /// Orders the bodies by their arrival: the lowest number is the oldest.
     arrival_number: u64,
 }
@@ -56,13 +56,13 @@ pub(crate) struct ProposedBody {
 ///
 /// Evicting a body is safe: if that block is decided after all, sync fetches it.
 #[derive(Debug)]
-pub(crate) struct Bodies {
+pub(crate) struct ProposedBodies {
     by_hash: BTreeMap<Hash, ProposedBody>,
     max_total_bytes: usize,
     arrival_count: u64,
 }
 
-impl Bodies {
+impl ProposedBodies {
     pub(crate) fn new(max_block_bytes: usize) -> Self {
         Self {
             by_hash: BTreeMap::new(),
@@ -81,13 +81,19 @@ impl Bodies {
 
     /// Inserts a block, and evicts others while a limit is exceeded. Never evicts those in
     /// `pinned`, which are the core's locked block and valid block.
-    pub(crate) fn insert(&mut self, block: Hash, bytes: Bytes, state: BodyState, pinned: &[Hash]) {
+    pub(crate) fn insert(
+        &mut self,
+        block: Hash,
+        bytes: Bytes,
+        state: BlockCheckState,
+        pinned: &[Hash],
+    ) {
         self.arrival_count += 1;
         let body = ProposedBody {
             bytes,
             state,
             proposals: Vec::new(),
-            inconclusive_round: None,
+            last_unfinished_check_round: None,
             arrival_number: self.arrival_count,
         };
         self.by_hash.insert(block, body);
@@ -122,7 +128,7 @@ impl Bodies {
     pub(crate) fn unchecked(&self) -> impl Iterator<Item = (&Hash, &ProposedBody)> {
         self.by_hash
             .iter()
-            .filter(|(_, body)| body.state == BodyState::Unchecked)
+            .filter(|(_, body)| body.state == BlockCheckState::Unchecked)
     }
 
     fn total_bytes(&self) -> usize {
@@ -132,7 +138,7 @@ impl Bodies {
 
 impl ProposedBody {
     /// Records a proposal of this block, unless one is already recorded for the same round.
-    pub(crate) fn add_proposal(&mut self, proposal: BodyProposal) {
+    pub(crate) fn add_proposal(&mut self, proposal: ProposalOfBlock) {
         let is_round_recorded = self
             .proposals
             .iter()
@@ -156,7 +162,7 @@ impl ProposedBody {
         sim_assert!(
             matches!(
                 (self.state, is_valid),
-                (BodyState::Valid, true) | (BodyState::Invalid, false)
+                (BlockCheckState::Valid, true) | (BlockCheckState::Invalid, false)
             ),
             "the verdict for the core is the result of the block's execution"
         );
@@ -185,11 +191,11 @@ mod tests {
 
     #[test]
     fn the_oldest_block_is_evicted_but_never_the_locked_block() {
-        let mut bodies = Bodies::new(10);
+        let mut bodies = ProposedBodies::new(10);
         let keep = [Hash([0; 32])];
         for number in 0..20u8 {
             let bytes = Bytes::from(vec![number; 10]);
-            bodies.insert(Hash([number; 32]), bytes, BodyState::Valid, &keep);
+            bodies.insert(Hash([number; 32]), bytes, BlockCheckState::Valid, &keep);
         }
         assert!(bodies.get(&keep[0]).is_some(), "the lock was dropped");
         assert!(bodies.get(&Hash([1; 32])).is_none());

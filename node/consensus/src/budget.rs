@@ -16,7 +16,7 @@ mod tests;
 
 use std::time::Duration;
 
-use axolotl_common::{Round, genesis::Timing};
+use axolotl_common::{Round, genesis::ConsensusTiming};
 
 /// The maximum budget is the propose timeout divided by this. The rest of the timeout is left for
 /// sending the block, and for its execution by the other validators, which may be slower.
@@ -32,7 +32,7 @@ const FIRST_EMPTY_ROUND: u32 = 6;
 const REPEAT_WINDOW_HEIGHTS: u32 = 8;
 
 /// Returns the maximum time that a proposer may spend on executing the transactions of one block.
-pub fn max_build_budget(timing: &Timing) -> Duration {
+pub fn max_build_budget(timing: &ConsensusTiming) -> Duration {
     Duration::from_millis(timing.propose_ms) / MAX_BUDGET_DIVISOR
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct BuildBudget {
 }
 
 impl BuildBudget {
-    pub(crate) fn new(timing: &Timing) -> Self {
+    pub(crate) fn new(timing: &ConsensusTiming) -> Self {
         let max_budget = max_build_budget(timing);
         Self {
             max_budget,

@@ -36,8 +36,8 @@ impl Committee {
         let order = proposer_order(
             start.height,
             validators,
-            start.last_builder.as_ref(),
-            start.successor,
+            start.parent_builder.as_ref(),
+            start.named_next_leader,
             start.previous_validators.as_deref(),
             terms,
         );

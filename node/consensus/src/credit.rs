@@ -25,20 +25,20 @@ const FUTILE_PAUSES_BEFORE_REFILL: u32 = 6;
 
 /// Counts how many more blocks may follow each other without a pause.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct BlockCredit {
+pub(crate) struct PauseSkipCredit {
     /// Length of a full pause, which is also the time in which one token is earned.
-    full_pause: Duration,
+    full_pause_length: Duration,
     /// When the bucket will be full again. The time until then stands for the missing tokens.
-    full_at: Now,
+    bucket_full_at: Now,
     /// How many of the latest pauses in a row were futile.
     consecutive_futile_pauses: u32,
 }
 
-impl BlockCredit {
+impl PauseSkipCredit {
     pub(crate) fn new(full_pause: Duration) -> Self {
         Self {
-            full_pause,
-            full_at: Now::ZERO,
+            full_pause_length: full_pause,
+            bucket_full_at: Now::ZERO,
             consecutive_futile_pauses: 0,
         }
     }
@@ -46,13 +46,13 @@ impl BlockCredit {
     /// Takes one token for each finalised block.
     pub(crate) fn spend(&mut self, now: Now, block_count: u64) {
         let tokens = u32::try_from(block_count).unwrap_or(u32::MAX);
-        let cost = self.full_pause.saturating_mul(tokens);
-        let time_to_refill = self.full_at.saturating_sub(now).saturating_add(cost);
+        let cost = self.full_pause_length.saturating_mul(tokens);
+        let time_to_refill = self.bucket_full_at.saturating_sub(now).saturating_add(cost);
 
         // Heavy load and sync finalise more blocks than the bucket holds. They leave the bucket
         // empty, but in no debt.
-        let time_to_refill_from_empty = self.full_pause * MAX_CREDIT_BLOCKS;
-        self.full_at = now + time_to_refill.min(time_to_refill_from_empty);
+        let time_to_refill_from_empty = self.full_pause_length * MAX_CREDIT_BLOCKS;
+        self.bucket_full_at = now + time_to_refill.min(time_to_refill_from_empty);
     }
 
     /// Records a pause that ran to its end. `since_last_arrival` is the age of the newest
@@ -61,7 +61,7 @@ impl BlockCredit {
     /// A pause is futile if load did not cut it to half or less, and its last transaction arrived
     /// in its first half.
     pub(crate) fn note_pause(&mut self, length: Duration, since_last_arrival: Option<Duration>) {
-        let was_long = length > self.full_pause / 2;
+        let was_long = length > self.full_pause_length / 2;
         let was_second_half_idle = since_last_arrival.is_some_and(|age| age >= length / 2);
         self.consecutive_futile_pauses = if was_long && was_second_half_idle {
             self.consecutive_futile_pauses.saturating_add(1)
@@ -71,7 +71,7 @@ impl BlockCredit {
 
         if self.are_receipts_awaited() {
             // A time in the past means that the bucket is full.
-            self.full_at = Now::ZERO;
+            self.bucket_full_at = Now::ZERO;
         }
     }
 
@@ -82,8 +82,8 @@ impl BlockCredit {
 
     /// Returns whether the bucket holds a token for another block.
     pub(crate) fn covers_block(&self, now: Now) -> bool {
-        let time_to_refill = self.full_at.saturating_sub(now);
-        time_to_refill <= self.full_pause * (MAX_CREDIT_BLOCKS - 1)
+        let time_to_refill = self.bucket_full_at.saturating_sub(now);
+        time_to_refill <= self.full_pause_length * (MAX_CREDIT_BLOCKS - 1)
     }
 }
 

@@ -25,7 +25,7 @@ const RETAINED_DECIDED_HEIGHTS: u64 = 2;
 
 /// Whether the messages of one height agree so far, and those of them that were not relayed.
 #[derive(Debug)]
-struct HeightAgreement {
+struct RelayDeferralState {
     /// The block that every message has supported in round 0; `None` after a disagreement.
     agreed_block: Option<Hash>,
     /// At most one message of each kind and author.
@@ -35,7 +35,7 @@ struct HeightAgreement {
 /// The deferred messages of the heights that the driver admits, and of the last decided ones.
 #[derive(Debug, Default)]
 pub struct DeferredRelays {
-    by_height: BTreeMap<Height, HeightAgreement>,
+    by_height: BTreeMap<Height, RelayDeferralState>,
 }
 
 impl DeferredRelays {
@@ -56,7 +56,7 @@ impl DeferredRelays {
 
         // The first message of a height sets the block that later ones are compared with.
         if is_undecided {
-            self.by_height.entry(height).or_insert(HeightAgreement {
+            self.by_height.entry(height).or_insert(RelayDeferralState {
                 agreed_block: supported_block,
                 deferred_messages: Vec::new(),
             });

@@ -6,25 +6,25 @@
 use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{
-    CommitCertificate, Epoch, Evidence, Hash, Height, PublicKey, Round, SignedRecord,
+    CommitCertificate, Epoch, EquivocationEvidence, Hash, Height, PublicKey, Round, SignedRecord,
 };
 use bytes::Bytes;
 
 use crate::{
     agent::AgentEffect,
-    amnesia::Amnesia,
+    amnesia::KnownLogLosses,
     heartbeats::SignedHeartbeat,
     input::TimerId,
     log_record::LogRecord,
     message::{Message, SignedVote},
     mutant,
-    signatures::Contradiction,
+    signatures::DoubleSignError,
 };
 
-/// Why this node could not vote for a proposed block. Unlike [`Evidence`], which holds two
+/// Why this node could not vote for a proposed block. Unlike [`EquivocationEvidence`], which holds two
 /// conflicting signatures, this proves nothing to other nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum ProposalFault {
+pub enum BlockProposalFault {
     /// The block is not valid.
     Invalid,
     /// The execution of the block did not end within its round.
@@ -33,7 +33,7 @@ pub enum ProposalFault {
     Withheld,
 }
 
-impl ProposalFault {
+impl BlockProposalFault {
     /// Returns a stable name, for metrics and logs.
     pub fn code(self) -> &'static str {
         match self {
@@ -55,7 +55,7 @@ pub enum FatalError {
     LogContradiction,
     /// The core asked for a signature that contradicts an earlier one.
     #[error("consensus core: it {0}; restart the node, and report this error")]
-    Contradiction(#[from] Contradiction),
+    Contradiction(#[from] DoubleSignError),
     /// The core asked to log a record that a replay could not read.
     #[error("consensus core: it logged an unsupported input; report this error")]
     NotLoggable,
@@ -111,14 +111,14 @@ pub enum Effect {
         /// Round in which the block will be proposed.
         round: Round,
         /// Time limit for executing the block's transactions. With zero, the block gets none.
-        budget: Duration,
+        execution_time_budget: Duration,
         /// Whether the block may instead hold one heavy transaction, which is too slow for the
         /// budget. The shell then announces it with [`crate::Input::HeavyBlock`] first.
-        allows_heavy: bool,
+        allows_heavy_transaction: bool,
         /// A planned epoch record to include in the block: see [`crate::seats`].
         record: Option<Arc<SignedRecord>>,
         /// The validator that the block's header is to name as the next leader.
-        successor: Option<PublicKey>,
+        next_leader: Option<PublicKey>,
     },
     /// Stop building the block for this round. An answer is optional.
     CancelBuild {
@@ -164,7 +164,7 @@ pub enum Effect {
         /// The validator.
         proposer: PublicKey,
         /// Why this node could not vote for the block.
-        fault: ProposalFault,
+        fault: BlockProposalFault,
     },
     /// Store a decided block durably, then send [`crate::Input::BeginHeight`] for the next height.
     Commit {
@@ -177,10 +177,10 @@ pub enum Effect {
     StartSync {
         /// The height that the others are deciding, so the block below it exists. The height is not
         /// authenticated if it comes from a message of an epoch that this node does not know yet.
-        height_seen: Height,
+        peers_height: Height,
     },
     /// Report that a validator signed two conflicting votes or proposals.
-    Misbehaviour(Evidence),
+    Misbehaviour(EquivocationEvidence),
     /// Ask every validator for the highest vote by this node that it holds, for the amnesia check.
     /// The effect is repeated until enough validators have answered.
     AskHighestVotes,
@@ -190,8 +190,8 @@ pub enum Effect {
         /// The vote that the log lacks.
         vote: SignedVote,
     },
-    /// Durably replace the stored [`Amnesia`], which records what the log is known to have lost.
-    PersistAmnesia(Amnesia),
+    /// Durably replace the stored [`KnownLogLosses`], which records what the log is known to have lost.
+    PersistAmnesia(KnownLogLosses),
     /// The seal of this epoch and of all earlier ones is durable, so the node may now report it.
     Sealed {
         /// The highest sealed epoch.

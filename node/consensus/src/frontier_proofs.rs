@@ -49,7 +49,7 @@ impl PendingFrontierProofs {
         }
 
         let handovers = proofs
-            .records
+            .epoch_ending_records
             .iter()
             .filter_map(|signed| signed.record.handover.as_deref());
         if let Some(seal) = highest_seals_in(handovers).remove(key) {
@@ -80,8 +80,8 @@ impl PendingFrontierProofs {
         }
 
         // A valid record that succeeds the epoch in force proves that this epoch has ended.
-        let reached_records = proofs.records.extract_if(.., |signed| {
-            signed.record.succeeds == validators.record_hash()
+        let reached_records = proofs.epoch_ending_records.extract_if(.., |signed| {
+            signed.record.predecessor_hash == validators.record_hash()
                 || signed.record.number <= validators.epoch()
         });
         for signed in reached_records {

@@ -30,7 +30,7 @@ const MAX_CERTIFICATES: usize = 16;
 
 /// A part of the buffer with its own limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum BufferPartition {
+enum SenderBufferKey {
     Votes(PublicKey),
     Proposals(PublicKey),
     Certificates,
@@ -40,7 +40,7 @@ enum BufferPartition {
 #[derive(Debug, Default)]
 pub(crate) struct FutureMessages {
     /// Each message is stored with its arrival number, which orders messages across partitions.
-    partitions: BTreeMap<BufferPartition, Vec<(u64, Message)>>,
+    partitions: BTreeMap<SenderBufferKey, Vec<(u64, Message)>>,
     arrival_count: u64,
 }
 
@@ -50,15 +50,15 @@ impl FutureMessages {
     pub(crate) fn push(&mut self, message: Message) {
         let (partition, max_messages) = match &message.payload {
             Payload::Vote(vote) => (
-                BufferPartition::Votes(vote.vote.validator),
+                SenderBufferKey::Votes(vote.vote.validator),
                 MAX_VOTES_PER_VALIDATOR,
             ),
             Payload::Proposal { proposal, .. } => (
-                BufferPartition::Proposals(proposal.proposal.proposer),
+                SenderBufferKey::Proposals(proposal.proposal.proposer),
                 MAX_PROPOSALS_PER_VALIDATOR,
             ),
             Payload::Polka(_) | Payload::Round(_) | Payload::Decided(_) => {
-                (BufferPartition::Certificates, MAX_CERTIFICATES)
+                (SenderBufferKey::Certificates, MAX_CERTIFICATES)
             }
         };
         let buffered = self.partitions.entry(partition).or_default();
@@ -141,7 +141,7 @@ mod tests {
 
     fn vote(validator: u8, height: u64, round: u32) -> Message {
         Message {
-            copy: 0,
+            copy_number: 0,
             payload: Payload::Vote(SignedVote {
                 vote: Vote {
                     epoch: Epoch(0),
@@ -162,7 +162,7 @@ mod tests {
 
     fn proposal_of(validator: u8, height: u64, bytes: usize) -> Message {
         Message {
-            copy: 0,
+            copy_number: 0,
             payload: Payload::Proposal {
                 proposal: SignedProposal {
                     proposal: Proposal {
@@ -227,7 +227,7 @@ mod tests {
         let mut future = FutureMessages::default();
         future.push(vote(1, 7, 0));
         future.push(Message {
-            copy: 9,
+            copy_number: 9,
             ..vote(1, 7, 0)
         });
         assert_eq!(future.take(Height(7)).len(), 1);

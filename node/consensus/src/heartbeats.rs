@@ -29,7 +29,7 @@ use axolotl_common::{ChainRef, KeyPair, PublicKey};
 pub use self::message::{PeerHeartbeat, SignedHeartbeat};
 use crate::{
     agent::LocalView,
-    driver::{Admission, Driver},
+    driver::{Driver, MessageAdmission},
     input::{ConsensusConfig, Now},
     mutant,
 };
@@ -70,7 +70,7 @@ pub(crate) struct Heartbeats {
     chain: ChainRef,
     key: KeyPair,
     /// Length of the veto once exits are confirmed; `None` if the chain does not use that rule.
-    exit_veto: Option<Duration>,
+    seal_veto_after_exits: Option<Duration>,
     /// Interval between empty blocks while they are needed; `None` if they always come that often.
     frequent_block_interval: Option<Duration>,
     /// Sequence number of this node's last heartbeat.
@@ -79,7 +79,7 @@ pub(crate) struct Heartbeats {
     /// Since when this node has been able to vote without interruption.
     voting_since: Option<Now>,
     /// Whether this node asks for frequent empty blocks.
-    wants_blocks: bool,
+    wants_frequent_blocks: bool,
     /// At most one entry for each validator.
     latest_received: BTreeMap<PublicKey, ReceivedHeartbeat>,
     /// The latest time at which a quorum that may vote is known to have been alive.
@@ -102,14 +102,14 @@ impl Heartbeats {
         Some(Self {
             chain: config.chain,
             key: config.key.clone(),
-            exit_veto: timing.exit_veto_ms.map(Duration::from_millis),
+            seal_veto_after_exits: timing.exit_veto_ms.map(Duration::from_millis),
             frequent_block_interval: (watchful_interval < idle_interval)
                 .then_some(watchful_interval),
             // The incarnation in the high bits keeps sequence numbers rising across restarts.
             last_sequence: config.incarnation << 32,
             next_heartbeat_at: Now::ZERO,
             voting_since: None,
-            wants_blocks: false,
+            wants_frequent_blocks: false,
             latest_received: BTreeMap::new(),
             last_quorum_contact_at: None,
         })
@@ -154,7 +154,8 @@ impl Heartbeats {
         } else {
             None
         };
-        self.wants_blocks = self.needs_frequent_blocks(now, driver, situation, has_pending_record);
+        self.wants_frequent_blocks =
+            self.needs_frequent_blocks(now, driver, situation, has_pending_record);
 
         // A sealed validator still sends heartbeats, which say that it may not vote. An unfit node,
         // or one on the wrong volume, sends none.
@@ -177,9 +178,9 @@ impl Heartbeats {
             height: driver.height()?,
             validator: own_key,
             sequence: self.last_sequence,
-            votes: is_voting,
-            wants_blocks: self.wants_blocks,
-            exited: self.exited_validators(now, driver, situation),
+            is_able_to_vote: is_voting,
+            wants_frequent_blocks: self.wants_frequent_blocks,
+            validators_seen_exiting: self.exited_validators(now, driver, situation),
         };
         Some(heartbeat.sign(&self.chain, &self.key))
     }
@@ -190,16 +191,16 @@ impl Heartbeats {
         now: Now,
         driver: &Driver,
         signed: SignedHeartbeat,
-    ) -> Admission {
+    ) -> MessageAdmission {
         let heartbeat = &signed.heartbeat;
         let author = heartbeat.validator;
 
         let validators = match driver.validators() {
             Some(validators) if is_of_current_height(heartbeat, driver) => validators,
-            _ => return Admission::Ignore("of another height"),
+            _ => return MessageAdmission::Ignore("of another height"),
         };
         if !validators.contains(&author) {
-            return Admission::Reject("author is not a validator of the epoch");
+            return MessageAdmission::Reject("author is not a validator of the epoch");
         }
 
         // A replayed heartbeat must not count again, or it would make a dead validator look alive.
@@ -207,11 +208,11 @@ impl Heartbeats {
             .current_heartbeat_of(driver, &author)
             .is_some_and(|previous| previous.heartbeat.sequence >= heartbeat.sequence);
         if author == self.key.public() || (is_replay && !mutant!(HeartbeatReplayed)) {
-            return Admission::Ignore("not new");
+            return MessageAdmission::Ignore("not new");
         }
 
         if !signed.verify(&self.chain) {
-            return Admission::Reject("signature does not hold");
+            return MessageAdmission::Reject("signature does not hold");
         }
 
         // Every new heartbeat counts here, but relays are rate-limited, so that one validator
@@ -232,9 +233,9 @@ impl Heartbeats {
             .max(self.quorum_last_seen(now, driver));
 
         if recently_relayed_at.is_some() {
-            Admission::Ignore("its author sends too often")
+            MessageAdmission::Ignore("its author sends too often")
         } else {
-            Admission::Accept
+            MessageAdmission::Accept
         }
     }
 
@@ -275,12 +276,13 @@ impl Heartbeats {
         height_entered_at: Now,
     ) -> Option<Now> {
         if *validator == self.key.public() {
-            return self.wants_blocks.then_some(height_entered_at);
+            return self.wants_frequent_blocks.then_some(height_entered_at);
         }
 
         let latest = self.current_heartbeat_of(driver, validator);
-        let needs_block_now =
-            latest.is_some_and(|latest| latest.heartbeat.wants_blocks || !latest.heartbeat.votes);
+        let needs_block_now = latest.is_some_and(|latest| {
+            latest.heartbeat.wants_frequent_blocks || !latest.heartbeat.is_able_to_vote
+        });
         if needs_block_now {
             return Some(height_entered_at);
         }
@@ -299,7 +301,7 @@ impl Heartbeats {
         driver: &Driver,
         situation: &LocalView,
     ) -> Option<Duration> {
-        let shorter_veto = self.exit_veto?;
+        let shorter_veto = self.seal_veto_after_exits?;
 
         // Every quorum contains at least one member of any group of this size.
         let blocking_count = driver.validators()?.blocking_minority();
@@ -331,7 +333,7 @@ impl Heartbeats {
 
             let confirmed_exits = exited_here
                 .iter()
-                .filter(|key| latest.heartbeat.exited.contains(key))
+                .filter(|key| latest.heartbeat.validators_seen_exiting.contains(key))
                 .count();
             if is_report_usable && confirmed_exits >= required_exits {
                 reporters += 1;
@@ -353,7 +355,9 @@ impl Heartbeats {
         let is_on_probation = self
             .voting_since
             .is_some_and(|since| now < since + PROBATION_PERIOD);
-        let is_validator_missing = driver.last_votes().any(|last| last.missing_since.is_some());
+        let is_validator_missing = driver
+            .last_votes()
+            .any(|last| last.behind_others_since.is_some());
 
         // Epoch records, forks and parameter changes only take effect as the chain grows.
         let next_height = situation.head.height.next();
@@ -384,7 +388,7 @@ impl Heartbeats {
         let mut last_seen_times: Vec<Now> = self
             .latest_received
             .values()
-            .filter(|latest| latest.heartbeat.votes || mutant!(SealedKeepsContact))
+            .filter(|latest| latest.heartbeat.is_able_to_vote || mutant!(SealedKeepsContact))
             .filter(|latest| is_of_current_height(&latest.heartbeat, driver))
             .map(|latest| latest.received_at)
             .collect();
@@ -413,7 +417,7 @@ impl Heartbeats {
                 let grace_period = if mutant!(ExitsAtOnce) {
                     Duration::ZERO
                 } else {
-                    self.exit_veto?
+                    self.seal_veto_after_exits?
                 };
 
                 let last_vote_at = driver

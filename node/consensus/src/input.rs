@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{
     ChainRef, CommitCertificate, Frontier, Hash, Height, KeyPair, KeyPrefix, PublicKey, Round,
-    ValidatorSet, VolumeId, genesis::Timing, recovery::SealNote,
+    ValidatorSet, VolumeId, genesis::ConsensusTiming, recovery::SignedSealNote,
 };
 use bytes::Bytes;
 
@@ -28,7 +28,7 @@ pub struct BlockSummary {
     /// Validator that built the block.
     pub builder: PublicKey,
     /// Whether the block carries an epoch record.
-    pub has_record: bool,
+    pub carries_epoch_record: bool,
 }
 
 /// Configuration of a driver.
@@ -42,11 +42,11 @@ pub struct ConsensusConfig {
     /// ID of this node's data directory. If an epoch record names another volume for the key, the
     /// node signs nothing in that epoch, because its log lacks the votes signed from that volume.
     pub volume: VolumeId,
-    /// How often the data directory has been started. It keeps [`Message::copy`] numbers unique
+    /// How often the data directory has been started. It keeps [`Message::copy_number`] numbers unique
     /// across restarts.
     pub incarnation: u64,
     /// The chain's timeouts and block intervals.
-    pub timing: Timing,
+    pub timing: ConsensusTiming,
     /// How long a validator leads.
     pub leader_terms: LeaderTerms,
     /// Maximum size of an encoded block.
@@ -63,23 +63,23 @@ pub struct HeightStart {
     /// Validators of the epoch that governs the height.
     pub validators: Arc<ValidatorSet>,
     /// Builder of the parent block; `None` if the parent is the genesis.
-    pub last_builder: Option<PublicKey>,
+    pub parent_builder: Option<PublicKey>,
     /// Key prefix of the validator that the parent block's header names as the next leader.
-    pub successor: Option<KeyPrefix>,
+    pub named_next_leader: Option<KeyPrefix>,
     /// Validators of the parent block, if that block is of another epoch.
     pub previous_validators: Option<Arc<ValidatorSet>>,
     /// Certificate of the parent block, which is sent to nodes that still vote on that block.
-    pub last_certificate: Option<CommitCertificate>,
+    pub parent_certificate: Option<CommitCertificate>,
     /// Values that replace those of the [`ConsensusConfig`] from this height on.
-    pub limits: Option<HeightLimits>,
+    pub limits: Option<ConsensusParams>,
 }
 
 /// The parameters of consensus that an epoch record can change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HeightLimits {
-    /// See [`Timing::min_block_interval_ms`].
+pub struct ConsensusParams {
+    /// See [`ConsensusTiming::min_block_interval_ms`].
     pub min_block_interval_ms: u64,
-    /// See [`Timing::empty_block_interval_ms`].
+    /// See [`ConsensusTiming::empty_block_interval_ms`].
     pub empty_block_interval_ms: u64,
     /// See [`ConsensusConfig::max_block_bytes`].
     pub max_block_bytes: usize,
@@ -206,7 +206,7 @@ pub enum Input {
     HeldAsOldCopy(bool),
     /// A peer holds this node's signed statement that it has sealed an epoch. This may come in
     /// answer to [`crate::Effect::AskHighestVotes`], or at any other time.
-    SealSeen(SealNote),
+    SealSeen(SignedSealNote),
     /// This node is about to stop. If it is the leader, it proposes a block at once, and names
     /// another leader in that block.
     PrepareToStop,

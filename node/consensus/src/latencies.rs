@@ -52,7 +52,7 @@ struct TimedProposal {
     /// When the proposal arrived, or when this node sent it.
     first_seen_at: Now,
     /// The validators whose prevote has been timed already.
-    timed_voters: BTreeSet<PublicKey>,
+    measured_voters: BTreeSet<PublicKey>,
 }
 
 /// The [measured latencies](self), with at most one entry for each pair of validators.
@@ -124,7 +124,7 @@ impl ValidatorLatencies {
             height_and_round,
             leader,
             first_seen_at: now,
-            timed_voters: BTreeSet::new(),
+            measured_voters: BTreeSet::new(),
         });
     }
 
@@ -141,7 +141,7 @@ impl ValidatorLatencies {
         else {
             return;
         };
-        let is_first_copy = proposal.timed_voters.insert(vote.validator);
+        let is_first_copy = proposal.measured_voters.insert(vote.validator);
         if !is_first_copy {
             return;
         }

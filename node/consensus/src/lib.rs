@@ -27,7 +27,7 @@
 //! - who proposes ([`proposer_order`]), and the latencies between validators (`latencies`);
 //! - the durations of timers, and when to sync (`liveness`);
 //! - how long a busy proposer waits between blocks (`pace`);
-//! - which messages are admitted and buffered ([`Admission`], `future`);
+//! - which messages are admitted and buffered ([`MessageAdmission`], `future`);
 //! - what is logged and replayed ([`LogRecord`]);
 //! - whether this node may sign at all (`amnesia`, `signatures`).
 //!
@@ -62,7 +62,7 @@
 //! After a restart, [`StartupDecision`] determines which lost blocks the node must regain first,
 //! and what its consensus log has lost. [`Driver::replay`] then takes the height to decide and the
 //! records of the log. It drops the records of other heights and epochs, and restores locks, votes
-//! and blocks from the rest. Votes are sent again, with new [`Message::copy`] numbers. Nothing of a
+//! and blocks from the rest. Votes are sent again, with new [`Message::copy_number`] numbers. Nothing of a
 //! sealed epoch is replayed: the lock of such an epoch is read directly from the log.
 //!
 //! # Deviations
@@ -115,18 +115,20 @@ mod test_support;
 
 use axolotl_common::mutant;
 
-pub use amnesia::{Amnesia, AmnesiaAnswer, LogEnd, LossEvidence, LostVotes, highest_votes};
-pub use attendance::{LastSignedVote, LastVote};
+pub use amnesia::{
+    AmnesiaAnswer, KnownLogLosses, LossEvidence, OwnVoteLogRange, VotesLostFromLog, highest_votes,
+};
+pub use attendance::{LastReceivedVote, LastSignedVote};
 pub use budget::max_build_budget;
 pub use deferred_relays::DeferredRelays;
-pub use driver::{Admission, Driver, Lock, LostLock, StatedHead};
-pub use effect::{Effect, FatalError, ProposalFault, order_as_one_turn};
+pub use driver::{Driver, Lock, MessageAdmission, MissingLockPart, StatedHead};
+pub use effect::{BlockProposalFault, Effect, FatalError, order_as_one_turn};
 pub use frontier_proofs::PendingFrontierProofs;
 pub use hang::HangDetector;
 pub use heartbeats::{PeerHeartbeat, SignedHeartbeat};
 pub use heavy::{HEAVY_TIMEOUT, MAX_HEAVY_PAUSE};
 pub use input::{
-    BlockSummary, ConsensusConfig, ExecutionVerdict, HeightLimits, HeightStart, Input, Now,
+    BlockSummary, ConsensusConfig, ConsensusParams, ExecutionVerdict, HeightStart, Input, Now,
     TimerId, TimerKind,
 };
 pub use known_heads::KnownHeads;
@@ -137,6 +139,6 @@ pub use pending::PlannedRecordRefusal;
 pub use proposer::{LeaderTerms, proposer_order};
 pub use pruning::prunable_below;
 pub use relays::RelayLimiter;
-pub use resume::{DiskEvidence, StartupAction, StartupDecision, proven_block};
-pub use signatures::Contradiction;
+pub use resume::{StartupAction, StartupDecision, StartupDiskState, proven_block};
+pub use signatures::DoubleSignError;
 pub use validator::Validator;

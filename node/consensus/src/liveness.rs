@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use axolotl_common::{Height, Round, genesis::Timing};
+use axolotl_common::{Height, Round, genesis::ConsensusTiming};
 
 use crate::input::TimerKind;
 
@@ -26,7 +26,7 @@ const SUSPECT_DIVISOR: u32 = 8;
 const _: () = assert!(SUSPECT_DIVISOR < GATHER_DIVISOR);
 
 /// Returns the duration of a timer in a round, before any extension for latency or slow execution.
-pub(crate) fn timeout(timing: &Timing, kind: TimerKind, round: Round) -> Duration {
+pub(crate) fn timeout(timing: &ConsensusTiming, kind: TimerKind, round: Round) -> Duration {
     let step_timeout = |first_round_ms: u64| {
         let growth_ms = timing.round_delta_ms.saturating_mul(u64::from(round.0));
         let uncapped_ms = first_round_ms.saturating_add(growth_ms);
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn step_timeouts_grow_with_the_round_up_to_a_cap() {
-        let timing = Timing::default();
+        let timing = ConsensusTiming::default();
         let table = [
             (TimerKind::Propose, 0, 600),
             (TimerKind::Propose, 1, 800),

@@ -20,7 +20,7 @@
 
 use std::time::Duration;
 
-use axolotl_common::{Round, genesis::Timing};
+use axolotl_common::{Round, genesis::ConsensusTiming};
 
 use crate::{
     input::{Now, TimerKind},
@@ -64,7 +64,7 @@ pub(crate) struct BlockPacer {
 }
 
 impl BlockPacer {
-    pub(crate) fn new(timing: &Timing) -> Self {
+    pub(crate) fn new(timing: &ConsensusTiming) -> Self {
         Self {
             max_block_interval: timeout(timing, TimerKind::GatherTransactions, Round(0)),
             last_block_started_at: None,
@@ -200,7 +200,7 @@ mod tests {
     /// Makes blocks for ten seconds, each of them as soon as it may be started and the one before
     /// it is decided, and returns how many.
     fn blocks(spacing: Duration, height: Duration) -> u32 {
-        let mut pace = BlockPacer::new(&Timing::default());
+        let mut pace = BlockPacer::new(&ConsensusTiming::default());
         let (mut now, mut included, mut blocks) = (Duration::ZERO, 0, 0);
         while now < Duration::from_secs(10) {
             // A block needs a transaction.
@@ -235,7 +235,7 @@ mod tests {
     /// in each of its last blocks.
     fn batches(per_second: u64, fixed_fee_gas_limit: Option<u64>) -> Vec<u64> {
         let ms = Duration::from_millis;
-        let mut pace = BlockPacer::new(&Timing::default());
+        let mut pace = BlockPacer::new(&ConsensusTiming::default());
         let (mut now, mut included, mut blocks) = (Duration::ZERO, 0, Vec::new());
         for _ in 0..50 {
             let backlog = per_second * now.as_micros() as u64 / 1_000_000 - included;
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_grow_with_the_backlog_where_the_fee_is_fixed() {
+    fn on_a_chain_with_a_fixed_fee_a_txpool_backlog_lengthens_the_block_interval() {
         for (per_second, gas_limit, expected) in [
             // Heights take little of the time.
             (100, 20_400_000, 25..=25),
@@ -293,7 +293,7 @@ mod tests {
     fn under_load_the_time_to_decide_a_height_counts_towards_the_batch_timeout() {
         let ms = Duration::from_millis;
         for (transfers, height_ms, pause_ms) in [(100, 100, 150), (100, 300, 0), (1, 100, 250)] {
-            let mut pace = BlockPacer::new(&Timing::default());
+            let mut pace = BlockPacer::new(&ConsensusTiming::default());
             pace.note_build_started(ms(1_000));
             pace.note_block_built(transfers, transfers as u64 * TRANSFER_GAS);
             assert_eq!(
@@ -305,7 +305,10 @@ mod tests {
 
     #[test]
     fn a_batch_does_not_grow_without_a_backlog_or_when_blocks_may_be_full() {
-        let (mut pace, limit) = (BlockPacer::new(&Timing::default()), Some(20_400_000));
+        let (mut pace, limit) = (
+            BlockPacer::new(&ConsensusTiming::default()),
+            Some(20_400_000),
+        );
         assert_eq!(pace.batch_gas(0, limit), BATCH_GAS, "no block yet");
         pace.note_block_built(400, 400 * TRANSFER_GAS);
         assert_eq!(pace.batch_gas(0, limit), BATCH_GAS, "all await receipts");
@@ -316,7 +319,7 @@ mod tests {
     #[test]
     fn one_empty_block_under_a_backlog_causes_no_pause() {
         let ms = Duration::from_millis;
-        let mut pace = BlockPacer::new(&Timing::default());
+        let mut pace = BlockPacer::new(&ConsensusTiming::default());
         for (now, transfers) in [(0, 900), (10, 900), (100, 0)] {
             pace.note_build_started(ms(now));
             pace.note_block_built(transfers, transfers as u64 * TRANSFER_GAS);
@@ -333,7 +336,7 @@ mod tests {
     #[test]
     fn a_client_that_waits_for_each_receipt_is_not_slowed_down() {
         let ms = Duration::from_millis;
-        let mut pace = BlockPacer::new(&Timing::default());
+        let mut pace = BlockPacer::new(&ConsensusTiming::default());
         for block in 0..100 {
             let now = ms(8) * block;
             assert_eq!(pace.gather_time_left(now), Duration::ZERO, "block {block}");
@@ -345,7 +348,7 @@ mod tests {
     #[test]
     fn a_burst_of_transactions_delays_only_one_block_by_at_most_the_maximum_interval() {
         let ms = Duration::from_millis;
-        let mut pace = BlockPacer::new(&Timing::default());
+        let mut pace = BlockPacer::new(&ConsensusTiming::default());
         pace.note_build_started(ms(0));
         pace.note_block_built(usize::MAX, 0);
         assert_eq!(

@@ -17,11 +17,11 @@
 use std::sync::Arc;
 
 use axolotl_common::{
-    Appointment, Approval, Authorities, ChainRef, Epoch, Fork, ForkSchedule, Height,
+    Appointment, Approval, ChainRef, Epoch, Fork, ForkSchedule, GenesisAuthorities, Height,
     ParamsSchedule, SignedRecord, ValidatorSet,
-    membership::{MAX_RECORD_BYTES, PlannedFault, RecordKind, check_pending_record},
+    membership::{MAX_RECORD_BYTES, PlannedRecordFault, RecordKind, check_pending_record},
     owners::check_succession,
-    params::FixedParams,
+    params::GenesisOnlyParams,
     proposal::ProposedChange,
     sim_assert,
 };
@@ -37,7 +37,7 @@ const MAX_PENDING_RECORDS: usize = 4;
 pub(crate) struct RecordCheckContext<'a> {
     pub(crate) chain: &'a ChainRef,
     /// The keys that may sign the chain's records.
-    pub(crate) authorities: &'a Authorities,
+    pub(crate) authorities: &'a GenesisAuthorities,
     /// The validators of the next block.
     pub(crate) validators: &'a ValidatorSet,
     /// The height of the next block.
@@ -49,12 +49,12 @@ pub(crate) struct RecordCheckContext<'a> {
     /// The parameters that the chain follows and any that it has scheduled, as of the head.
     pub(crate) params: &'a ParamsSchedule,
     /// The settings of the genesis that limit which parameters a record may set.
-    pub(crate) fixed_params: &'a FixedParams,
+    pub(crate) fixed_params: &'a GenesisOnlyParams,
 }
 
 /// The result of inserting a record that is not refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RecordInsertion {
+pub(crate) enum PendingRecordInsertion {
     /// The record is new, and is now pending.
     Inserted,
     /// The record was already pending, and this copy added approvals to it.
@@ -76,7 +76,7 @@ pub enum PlannedRecordRefusal {
     BadSignature,
     /// No block on top of this node's chain may carry the record.
     #[error("request: {0}")]
-    Invalid(PlannedFault),
+    Invalid(PlannedRecordFault),
     /// The limit of pending records is reached, and this record may not evict any of them.
     #[error(
         "{MAX_PENDING_RECORDS} records are waiting for a block; the record of epoch {0} will be offered again later"
@@ -114,7 +114,7 @@ pub(crate) enum RecordDropReason {
     InForce,
     /// No block above the head may carry the record.
     #[error("request: {0}")]
-    Invalid(PlannedFault),
+    Invalid(PlannedRecordFault),
 }
 
 /// A planned record that waits for a block.
@@ -141,7 +141,7 @@ fn supersedes(validators: &ValidatorSet, later: &SignedRecord, earlier: &SignedR
         |signed: &SignedRecord| ProposedChange::of(validators, &signed.record).is_some();
 
     rank(later) > rank(earlier)
-        && later.record.succeeds == earlier.record.succeeds
+        && later.record.predecessor_hash == earlier.record.predecessor_hash
         && is_proposal(later)
         && is_proposal(earlier)
         && !mutant!(WithdrawalIgnored)
@@ -190,7 +190,7 @@ impl PendingRecords {
         signed: &SignedRecord,
         now: Now,
         would_vote_for: impl Fn(&PendingRecord) -> bool,
-    ) -> Result<RecordInsertion, PlannedRecordRefusal> {
+    ) -> Result<PendingRecordInsertion, PlannedRecordRefusal> {
         // In a block the record is an EIP-7685 request, which has one more byte for its type.
         let size_bytes = signed.size();
         if size_bytes >= MAX_RECORD_BYTES {
@@ -206,9 +206,9 @@ impl PendingRecords {
         if let Some(pending) = same_record {
             let gained_approvals = context.merge_approvals(&mut pending.signed, &signed.approvals);
             return Ok(if gained_approvals {
-                RecordInsertion::ApprovalsAdded
+                PendingRecordInsertion::ApprovalsAdded
             } else {
-                RecordInsertion::AlreadyPending
+                PendingRecordInsertion::AlreadyPending
             });
         }
 
@@ -221,7 +221,7 @@ impl PendingRecords {
         }
 
         if signed.record.hash(context.chain) == context.validators.record_hash() {
-            return Ok(RecordInsertion::InForce);
+            return Ok(PendingRecordInsertion::InForce);
         }
 
         context
@@ -255,7 +255,7 @@ impl PendingRecords {
         self.records.push(new_record);
         self.records
             .sort_by_key(|pending| pending.signed.record.number);
-        Ok(RecordInsertion::Inserted)
+        Ok(PendingRecordInsertion::Inserted)
     }
 
     /// Evicts a record if the limit of pending records is reached, or refuses the new record.
@@ -365,7 +365,7 @@ impl RecordCheckContext<'_> {
     }
 
     /// Checks that the next block may carry the record.
-    fn check_block_may_carry(&self, signed: &SignedRecord) -> Result<(), PlannedFault> {
+    fn check_block_may_carry(&self, signed: &SignedRecord) -> Result<(), PlannedRecordFault> {
         check_pending_record(
             self.chain,
             self.authorities,

@@ -10,7 +10,7 @@ pub(crate) const MAX_FUTURE_HEIGHTS: u64 = 32;
 
 /// Where a message lies relative to the epoch and height that this node is deciding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RelativePosition {
+pub(crate) enum MessagePosition {
     /// The message is of a superseded epoch, and is refused whatever its height.
     OlderEpoch,
     /// The message is of an epoch that this node does not know yet, so it cannot be authenticated.
@@ -30,22 +30,22 @@ pub(crate) enum RelativePosition {
 pub(crate) fn relative_position(
     current: (Epoch, Height),
     message: (Epoch, Height),
-) -> RelativePosition {
+) -> MessagePosition {
     let (current_epoch, current_height) = current;
     let (epoch, height) = message;
 
     if epoch < current_epoch {
-        RelativePosition::OlderEpoch
+        MessagePosition::OlderEpoch
     } else if epoch > current_epoch {
-        RelativePosition::NewerEpoch
+        MessagePosition::NewerEpoch
     } else if height < current_height {
-        RelativePosition::Past
+        MessagePosition::Past
     } else if height == current_height {
-        RelativePosition::Current
+        MessagePosition::Current
     } else if height.0 - current_height.0 <= MAX_FUTURE_HEIGHTS {
-        RelativePosition::Future
+        MessagePosition::Future
     } else {
-        RelativePosition::FarFuture
+        MessagePosition::FarFuture
     }
 }
 
@@ -56,15 +56,15 @@ mod tests {
     #[test]
     fn a_message_is_classified_by_its_epoch_first_and_then_by_its_height() {
         let table = [
-            (1, 10, RelativePosition::OlderEpoch),
-            (1, 12, RelativePosition::OlderEpoch),
-            (2, 9, RelativePosition::Past),
-            (2, 10, RelativePosition::Current),
-            (2, 11, RelativePosition::Future),
-            (2, 42, RelativePosition::Future),
-            (2, 43, RelativePosition::FarFuture),
-            (3, 9, RelativePosition::NewerEpoch),
-            (3, 10, RelativePosition::NewerEpoch),
+            (1, 10, MessagePosition::OlderEpoch),
+            (1, 12, MessagePosition::OlderEpoch),
+            (2, 9, MessagePosition::Past),
+            (2, 10, MessagePosition::Current),
+            (2, 11, MessagePosition::Future),
+            (2, 42, MessagePosition::Future),
+            (2, 43, MessagePosition::FarFuture),
+            (3, 9, MessagePosition::NewerEpoch),
+            (3, 10, MessagePosition::NewerEpoch),
         ];
         for (epoch, height, expected) in table {
             let found = relative_position((Epoch(2), Height(10)), (Epoch(epoch), Height(height)));

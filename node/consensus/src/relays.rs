@@ -1,7 +1,7 @@
 //! Limits how often a node relays the same message to its peers.
 //!
 //! A *statement* is the signed content of a message: a vote, a proposal or a certificate.
-//! Validators repeat their statements, each time with another [`Message::copy`] number. Those
+//! Validators repeat their statements, each time with another [`Message::copy_number`] number. Those
 //! repetitions must be relayed, because a peer that the author cannot reach depends on them.
 //!
 //! But the signature does not cover the copy number. Any peer that receives a vote can make
@@ -26,7 +26,7 @@ const MAX_BLOCKS_PER_KEY: usize = 2;
 /// Identifies a step of the protocol at which an honest author makes at most one statement.
 /// Keys are ordered by height first, and then by round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct StatementKey {
+struct RelayedMessageKey {
     height: Height,
     round: Round,
     kind: MessageKind,
@@ -36,7 +36,7 @@ struct StatementKey {
     author: Option<PublicKey>,
 }
 
-impl StatementKey {
+impl RelayedMessageKey {
     fn of(message: &Message) -> Self {
         let round_certificate_kind = match &message.payload {
             Payload::Round(certificate) => certificate.kind as u8,
@@ -68,7 +68,7 @@ impl StatementKey {
 pub struct RelayLimiter {
     interval: Duration,
     /// For each key, the blocks that its statements support, and when each was last relayed.
-    relayed_statements: BTreeMap<StatementKey, Vec<(Option<Hash>, Now)>>,
+    relayed_statements: BTreeMap<RelayedMessageKey, Vec<(Option<Hash>, Now)>>,
 }
 
 impl RelayLimiter {
@@ -86,7 +86,7 @@ impl RelayLimiter {
     pub fn should_relay(&mut self, now: Now, current_height: Height, message: &Message) -> bool {
         self.forget_below(current_height);
 
-        let key = StatementKey::of(message);
+        let key = RelayedMessageKey::of(message);
         if !self.make_room_for(&key) {
             return false;
         }
@@ -114,7 +114,7 @@ impl RelayLimiter {
     }
 
     fn forget_below(&mut self, height: Height) {
-        let first_to_keep = StatementKey::first_of_height(height);
+        let first_to_keep = RelayedMessageKey::first_of_height(height);
         let has_older_keys = self
             .relayed_statements
             .first_key_value()
@@ -125,7 +125,7 @@ impl RelayLimiter {
     }
 
     /// Evicts another key if that is necessary to store `key`. Returns whether `key` can be stored.
-    fn make_room_for(&mut self, key: &StatementKey) -> bool {
+    fn make_room_for(&mut self, key: &RelayedMessageKey) -> bool {
         if self.relayed_statements.len() < MAX_STATEMENT_KEYS
             || self.relayed_statements.contains_key(key)
         {
@@ -179,7 +179,10 @@ mod tests {
         };
         let signature = Signature([0; 64]);
         let payload = Payload::Vote(SignedVote { vote, signature });
-        Message { copy, payload }
+        Message {
+            copy_number: copy,
+            payload,
+        }
     }
 
     #[test]
@@ -216,7 +219,7 @@ mod tests {
     fn each_kind_of_round_certificate_is_rate_limited_separately() {
         let mut relays = RelayLimiter::new(INTERVAL);
         let certificate = |kind| Message {
-            copy: 0,
+            copy_number: 0,
             payload: Payload::Round(RoundCertificate {
                 epoch: Epoch(0),
                 height: Height(5),

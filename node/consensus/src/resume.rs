@@ -15,13 +15,13 @@
 use std::collections::BTreeMap;
 
 use axolotl_common::{
-    BlockProof, ChainRef, CommitCertificate, Epoch, Height, PublicKey, SignedRecord, ValidatorSet,
-    VolumeId, VoteKind,
+    ChainRef, CommitCertificate, Epoch, FinalityProof, Height, PublicKey, SignedRecord,
+    ValidatorSet, VolumeId, VoteKind,
 };
 use bytes::Bytes;
 
 use crate::{
-    amnesia::{Amnesia, LogEnd, LossEvidence, LostVotes},
+    amnesia::{KnownLogLosses, LossEvidence, OwnVoteLogRange, VotesLostFromLog},
     input::HeightStart,
     log_record::{LogEntry, LogRecord},
     message::SignedVote,
@@ -36,7 +36,7 @@ pub enum StartupAction {
     /// Store this lost block, then decide again.
     StoreBlock {
         /// The proof that the block is final.
-        proof: BlockProof,
+        proof: FinalityProof,
         /// The encoded block.
         bytes: Bytes,
     },
@@ -48,7 +48,7 @@ pub enum StartupAction {
 
 /// What a node finds on its disk at startup, apart from its chain.
 #[derive(Clone, Debug)]
-pub struct DiskEvidence {
+pub struct StartupDiskState {
     /// The node's key.
     pub key: PublicKey,
     /// The ID of the node's volume.
@@ -56,14 +56,14 @@ pub struct DiskEvidence {
     /// The readable records of the consensus log, at least from the head's height on.
     pub log_records: Vec<LogRecord>,
     /// For each unreadable part of the consensus log, the number of readable records before it.
-    pub log_holes: Vec<usize>,
+    pub unreadable_log_positions: Vec<usize>,
     /// The highest block that the node once had, according to its block log or a checkpoint.
     pub highest_block_ever_held: Height,
     /// The recovery, forced and restart records that the node had put into force, at least from the
     /// head's height on.
     pub epoch_records: Vec<SignedRecord>,
     /// The losses that an earlier run has stored.
-    pub stored_amnesia: Amnesia,
+    pub stored_amnesia: KnownLogLosses,
 }
 
 /// The decision at startup. See the [module](self).
@@ -74,10 +74,10 @@ pub struct StartupDecision {
     /// The highest block that the node is known to have had.
     pub highest_block_ever_held: Height,
     /// How far the node's own votes reach in its consensus log.
-    pub log_end: LogEnd,
+    pub log_end: OwnVoteLogRange,
     /// What the consensus log has lost. This is final only if the action is
     /// [`StartupAction::StartConsensus`].
-    pub amnesia: Amnesia,
+    pub amnesia: KnownLogLosses,
 }
 
 impl StartupDecision {
@@ -88,7 +88,7 @@ impl StartupDecision {
     pub fn decide(
         chain: &ChainRef,
         next: &HeightStart,
-        disk: &DiskEvidence,
+        disk: &StartupDiskState,
         certificates: &[CommitCertificate],
     ) -> Self {
         let epoch = next.validators.epoch();
@@ -107,7 +107,7 @@ impl StartupDecision {
             .own_votes()
             .filter(|own| own.vote.epoch >= epoch)
             .max_by_key(|own| own.vote.signing_order());
-        let log_end = LogEnd {
+        let log_end = OwnVoteLogRange {
             complete_from: (next.height, epoch),
             highest_own_vote,
         };
@@ -115,30 +115,30 @@ impl StartupDecision {
         // A loss can be known from an earlier run, from damage to the log, or from a certificate
         // with a precommit of this node that the log lacks.
         let stored_loss = disk.stored_loss();
-        let loss_by_damage = disk
-            .log_damage(next, first_undecided)
-            .map(|evidence| LostVotes {
-                up_to: first_undecided,
-                evidence,
-            });
+        let loss_by_damage =
+            disk.log_damage(next, first_undecided)
+                .map(|evidence| VotesLostFromLog {
+                    highest_affected_position: first_undecided,
+                    evidence,
+                });
         let losses_in_certificates = certificates
             .iter()
             .filter_map(|certificate| certificate.precommit_of(&disk.key))
             .filter(|vote| {
                 log_end.lacks(vote) && vote.verify(chain) && !mutant!(CertificateIgnored)
             })
-            .map(|vote| LostVotes::proved_by(&vote));
+            .map(|vote| VotesLostFromLog::proved_by(&vote));
         let lost_votes = stored_loss
             .into_iter()
             .chain(loss_by_damage)
             .chain(losses_in_certificates)
-            .reduce(LostVotes::merge);
+            .reduce(VotesLostFromLog::merge);
 
         Self {
             action,
             highest_block_ever_held: disk.highest_block_ever_held.max(last_decided_height),
             log_end,
-            amnesia: Amnesia {
+            amnesia: KnownLogLosses {
                 lost_votes,
                 lost_seal: disk.stored_amnesia.lost_seal,
             },
@@ -151,7 +151,7 @@ impl StartupDecision {
 fn next_action(
     chain: &ChainRef,
     next: &HeightStart,
-    disk: &DiskEvidence,
+    disk: &StartupDiskState,
     first_undecided: (Epoch, Height),
 ) -> StartupAction {
     if mutant!(ResumedBelowLog) {
@@ -164,7 +164,7 @@ fn next_action(
     // A stored record that takes effect at the head comes before any block, because the next block
     // belongs to that record's epoch.
     let record_at_head = disk.epoch_records.iter().find(|signed| {
-        signed.record.succeeds == next.validators.record_hash()
+        signed.record.predecessor_hash == next.validators.record_hash()
             && signed.record.base_height.next() == next.height
             && !mutant!(StoredRecordIgnored)
     });
@@ -193,7 +193,7 @@ fn next_action(
     }
 }
 
-impl DiskEvidence {
+impl StartupDiskState {
     fn own_votes(&self) -> impl Iterator<Item = SignedVote> {
         self.log_records
             .iter()
@@ -204,14 +204,14 @@ impl DiskEvidence {
     }
 
     /// Returns the loss of votes that an earlier run has stored, unless it is out of date.
-    fn stored_loss(&self) -> Option<LostVotes> {
+    fn stored_loss(&self) -> Option<VotesLostFromLog> {
         let loss = self.stored_amnesia.lost_votes?;
 
         // An earlier release votes without clearing the stored loss. If the log has a vote above
         // the loss, such a release has run since, and the loss no longer applies.
         let has_voted_since = self
             .own_votes()
-            .any(|own| (own.vote.epoch, own.vote.height) > loss.up_to);
+            .any(|own| (own.vote.epoch, own.vote.height) > loss.highest_affected_position);
 
         (!has_voted_since && !mutant!(UnfitnessForgotten)).then_some(loss)
     }
@@ -229,7 +229,7 @@ impl DiskEvidence {
         }
 
         let has_harmful_hole = self
-            .log_holes
+            .unreadable_log_positions
             .iter()
             .any(|hole| self.hole_may_reach(*hole, first_undecided) || mutant!(EveryHoleMatters));
         if has_harmful_hole && !mutant!(HoleIgnored) {
@@ -238,7 +238,7 @@ impl DiskEvidence {
 
         // A vote is logged before it is sent. So if the head's certificate has a precommit of this
         // node, an intact log reaches at least as far as that precommit.
-        let head_certificate = next.last_certificate.as_ref()?;
+        let head_certificate = next.parent_certificate.as_ref()?;
         let precommit = head_certificate.precommit_of(&self.key)?.vote;
         let continues_above_head =
             highest_logged_position(&self.log_records) > Some((precommit.epoch, precommit.height));
@@ -283,7 +283,7 @@ pub fn proven_block(
     height: Height,
     log_records: &[LogRecord],
     epoch_records: &[SignedRecord],
-) -> Option<(BlockProof, Bytes)> {
+) -> Option<(FinalityProof, Bytes)> {
     // Look for an adopted block first. A forced recovery may have discarded another block at this
     // height, even though that block has a quorum of precommits.
     let adopted = epoch_records
@@ -302,17 +302,23 @@ pub fn proven_block(
 
 /// Returns the block that an epoch record adopts, if the log holds its bytes. The record is the
 /// block's proof.
-fn adopted_block(signed: &SignedRecord, log_records: &[LogRecord]) -> Option<(BlockProof, Bytes)> {
+fn adopted_block(
+    signed: &SignedRecord,
+    log_records: &[LogRecord],
+) -> Option<(FinalityProof, Bytes)> {
     let handover = signed.record.handover.as_deref()?;
-    if !handover.adopted || mutant!(AdoptedBlockUnproven) {
+    if !handover.is_base_adopted || mutant!(AdoptedBlockUnproven) {
         return None;
     }
 
     let bytes = log_records.iter().find_map(|record| match &record.entry {
-        LogEntry::Block { block, bytes } if *block == handover.base => Some(bytes),
+        LogEntry::Block { block, bytes } if *block == handover.base_block_hash => Some(bytes),
         _ => None,
     })?;
-    Some((BlockProof::Record(Box::new(signed.clone())), bytes.clone()))
+    Some((
+        FinalityProof::Record(Box::new(signed.clone())),
+        bytes.clone(),
+    ))
 }
 
 /// Returns the block at `height` for which the log holds both the bytes and a quorum of precommits,

@@ -48,24 +48,24 @@ mod outlook;
 use std::time::Duration;
 
 use axolotl_common::{
-    Authorities, Authority, ChainRef, Decision, Fork, Member, NodeId, ParamsChange, PublicKey,
-    SignedRecord, ValidatorSet,
+    ApprovableDecision, Authority, ChainRef, Fork, GenesisAuthorities, Member, NodeId,
+    ParamsChange, PublicKey, SignedRecord, ValidatorSet,
     genesis::GenesisDocument,
     membership::{MovedSeats, RecordKind, leaves_room_for_recovery},
-    owners::{OwnerFault, Tenure, check_consent, deciding_owners},
-    params::{FixedParams, ParamsFault},
+    owners::{OwnerFault, SeatEntitlement, check_consent, deciding_owners},
+    params::{GenesisOnlyParams, ParamsFault},
     registry_api::NO_LIVE_QUORUM,
     short_form::SignatureForm,
 };
 
-pub(crate) use self::outlook::SeatOutlook;
+pub(crate) use self::outlook::PeerLivenessView;
 use crate::mutant;
 
 /// The genesis's rules for planned records, and the newest fork that this release supports.
 #[derive(Clone, Debug, Default)]
-pub struct SeatRules {
+pub struct SeatChangeRules {
     /// The keys that may sign records.
-    pub authorities: Authorities,
+    pub authorities: GenesisAuthorities,
     /// How long a validator must have known a change before it votes for it, unless rule 6 of the
     /// [module](self) allows the change at once.
     pub change_delay: Duration,
@@ -74,10 +74,10 @@ pub struct SeatRules {
     /// The newest fork that this release can follow.
     pub newest_fork: Fork,
     /// The settings of the genesis that limit which parameters a record may set.
-    pub fixed_params: FixedParams,
+    pub fixed_params: GenesisOnlyParams,
 }
 
-impl From<&GenesisDocument> for SeatRules {
+impl From<&GenesisDocument> for SeatChangeRules {
     fn from(genesis: &GenesisDocument) -> Self {
         let axolotl = genesis.axolotl();
         Self {
@@ -92,32 +92,32 @@ impl From<&GenesisDocument> for SeatRules {
 
 /// Why a validator does not vote for a change of the validators now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SeatFault {
+pub enum SeatChangeObjection {
     /// The record carries more signatures than there can be signers. See
     /// [`SignedRecord::is_padded`].
     #[error("it carries more signatures than there are signers")]
     Padded,
     /// The authority that signed the record has been replaced by a later appointment.
     #[error(
-        "its authority has generation {generation}, which generation {obeyed_generation} has replaced"
+        "its authority has generation {record_authority_generation}, which generation {obeyed_authority_generation} has replaced"
     )]
     AuthorityReplaced {
         /// The generation of the authority that signed the record.
-        generation: u64,
+        record_authority_generation: u64,
         /// The generation of the authority that this node obeys.
-        obeyed_generation: u64,
+        obeyed_authority_generation: u64,
     },
     /// The record is signed in the short form before the chain has adopted that form. Nodes of an
     /// earlier release could not verify the block, and would stop at it.
     #[error("it is signed in the short form, which the chain has not adopted")]
     ShortFormNotAdopted,
     /// The record activates a fork that this release does not support.
-    #[error("it activates {fork}, and this release supports forks up to {newest}")]
+    #[error("it activates {fork}, and this release supports forks up to {newest_supported_fork}")]
     UnknownFork {
         /// The fork that the record activates.
         fork: Fork,
         /// The newest fork that this release supports.
-        newest: Fork,
+        newest_supported_fork: Fork,
     },
     /// A node that would gain a seat has not accepted it.
     #[error("{0} has not agreed to join the validator set")]
@@ -133,11 +133,11 @@ pub enum SeatFault {
     AdministratorsNotOptedIn,
     /// Too few of the new validators are live, so the chain would halt.
     #[error(
-        "only {live} of its {validator_count} validators are up and synced, and their quorum is {quorum}"
+        "only {live_validators} of its {validator_count} validators are up and synced, and their quorum is {quorum}"
     )]
     NoLiveQuorum {
         /// How many of the new validators can be expected to vote.
-        live: usize,
+        live_validators: usize,
         /// The size of the new validator set.
         validator_count: usize,
         /// The quorum of the new validator set.
@@ -161,7 +161,7 @@ pub enum SeatFault {
     },
 }
 
-impl SeatFault {
+impl SeatChangeObjection {
     /// Returns a stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {
@@ -182,42 +182,42 @@ impl SeatFault {
 }
 
 /// What a validator knows when it decides whether to vote for a planned record.
-pub(crate) struct SeatView<'a> {
+pub(crate) struct SeatChangeContext<'a> {
     pub(crate) chain: &'a ChainRef,
-    pub(crate) rules: &'a SeatRules,
+    pub(crate) rules: &'a SeatChangeRules,
     /// The generation of the authority that this node obeys.
-    pub(crate) obeyed_generation: u64,
+    pub(crate) obeyed_authority_generation: u64,
     /// The validators of the next block, whose epoch the record would end.
     pub(crate) validators: &'a ValidatorSet,
     /// Returns whether another node may take a validator's seat at once, because the validator's
     /// votes have stopped arriving or it has equivocated.
     pub(crate) is_silent: &'a dyn Fn(&PublicKey) -> bool,
-    /// See [`SeatOutlook::is_live`].
+    /// See [`PeerLivenessView::is_live`].
     pub(crate) is_live: &'a dyn Fn(&PublicKey) -> bool,
-    /// See [`SeatOutlook::has_fixed_administrators`].
+    /// See [`PeerLivenessView::has_fixed_administrators`].
     pub(crate) has_fixed_administrators: bool,
-    /// See [`SeatOutlook::has_adopted_short_signatures`].
+    /// See [`PeerLivenessView::has_adopted_short_signatures`].
     pub(crate) has_adopted_short_signatures: bool,
 }
 
-impl SeatView<'_> {
+impl SeatChangeContext<'_> {
     /// Checks whether this node votes for a planned record that it first received `known_for` ago.
     /// The rules are those of the [module](self).
     pub(crate) fn judge(
         &self,
         signed: &SignedRecord,
         known_for: Duration,
-    ) -> Result<(), SeatFault> {
+    ) -> Result<(), SeatChangeObjection> {
         // Refuse a padded record first, because each of its approvals could cost a signature check.
         if signed.is_padded() {
-            return Err(SeatFault::Padded);
+            return Err(SeatChangeObjection::Padded);
         }
 
         self.check_authority(signed)?;
         self.check_fork_is_supported(signed)?;
 
         // This is what every approval of the record signs.
-        let decision = Decision::Record {
+        let decision = ApprovableDecision::Record {
             hash: signed.record.hash(self.chain),
         };
         self.check_new_seats_are_accepted(signed, &decision)?;
@@ -227,11 +227,11 @@ impl SeatView<'_> {
         if !leaves_room_for_recovery(signed.record.number, self.validators.epoch())
             && !mutant!(LastNumberUsed)
         {
-            return Err(SeatFault::NoNumberLeftForRecovery);
+            return Err(SeatChangeObjection::NoNumberLeftForRecovery);
         }
 
         if self.has_fixed_administrators && replaces_administrators(signed) {
-            return Err(SeatFault::AdministratorsNotOptedIn);
+            return Err(SeatChangeObjection::AdministratorsNotOptedIn);
         }
 
         // A record that needs the owners' approval and has it waits for nothing else but a live
@@ -248,7 +248,7 @@ impl SeatView<'_> {
             && !self.has_offline_approval(signed, &decision)
             && !mutant!(WaitingApprovesParams)
         {
-            return Err(SeatFault::NotApprovedByOfflineKeys);
+            return Err(SeatChangeObjection::NotApprovedByOfflineKeys);
         }
 
         let is_immediate = self.is_immediate(signed, &decision) || mutant!(ChangeDelayIgnored);
@@ -261,21 +261,21 @@ impl SeatView<'_> {
         if time_left.is_zero() || self.has_offline_approval(signed, &decision) {
             self.check_live_quorum(&signed.record.members)
         } else {
-            Err(SeatFault::ChangeDelayNotOver { time_left })
+            Err(SeatChangeObjection::ChangeDelayNotOver { time_left })
         }
     }
 
     /// Checks that the record's authority has not been replaced, and has signed in a form that
     /// every node of the chain can verify.
-    fn check_authority(&self, signed: &SignedRecord) -> Result<(), SeatFault> {
+    fn check_authority(&self, signed: &SignedRecord) -> Result<(), SeatChangeObjection> {
         let authorities = &self.rules.authorities;
         let signer = authorities.signer(self.chain, self.validators.ownership(), signed);
 
         let generation = signer.map_or(0, |authority| authority.generation);
-        if generation < self.obeyed_generation && !mutant!(ReplacedObeyed) {
-            return Err(SeatFault::AuthorityReplaced {
-                generation,
-                obeyed_generation: self.obeyed_generation,
+        if generation < self.obeyed_authority_generation && !mutant!(ReplacedObeyed) {
+            return Err(SeatChangeObjection::AuthorityReplaced {
+                record_authority_generation: generation,
+                obeyed_authority_generation: self.obeyed_authority_generation,
             });
         }
 
@@ -288,20 +288,23 @@ impl SeatView<'_> {
         };
         if !allows_short_form && signer.is_some_and(used_short_form) && !mutant!(ShortFormUnadopted)
         {
-            return Err(SeatFault::ShortFormNotAdopted);
+            return Err(SeatChangeObjection::ShortFormNotAdopted);
         }
 
         Ok(())
     }
 
     /// Checks that this release supports the fork that the record activates, if it activates one.
-    fn check_fork_is_supported(&self, signed: &SignedRecord) -> Result<(), SeatFault> {
+    fn check_fork_is_supported(&self, signed: &SignedRecord) -> Result<(), SeatChangeObjection> {
         let newest = self.rules.newest_fork;
         if let Some(fork) = activated_fork(signed)
             && fork > newest
             && !mutant!(UnknownForkActivated)
         {
-            return Err(SeatFault::UnknownFork { fork, newest });
+            return Err(SeatChangeObjection::UnknownFork {
+                fork,
+                newest_supported_fork: newest,
+            });
         }
 
         Ok(())
@@ -311,8 +314,8 @@ impl SeatView<'_> {
     fn check_new_seats_are_accepted(
         &self,
         signed: &SignedRecord,
-        decision: &Decision,
-    ) -> Result<(), SeatFault> {
+        decision: &ApprovableDecision,
+    ) -> Result<(), SeatChangeObjection> {
         // A vacant seat is held by a placeholder, so there is no node that could accept it.
         let unconfirmed =
             members_not_in(&signed.record.members, self.validators.members()).find(|member| {
@@ -322,14 +325,19 @@ impl SeatView<'_> {
         if let Some(member) = unconfirmed
             && !mutant!(SeatNotAccepted)
         {
-            return Err(SeatFault::SeatNotAccepted(member.node_id.clone()));
+            return Err(SeatChangeObjection::SeatNotAccepted(member.node_id.clone()));
         }
 
         Ok(())
     }
 
     /// Returns whether the record carries a valid approval of this member.
-    fn has_approved(&self, member: &Member, signed: &SignedRecord, decision: &Decision) -> bool {
+    fn has_approved(
+        &self,
+        member: &Member,
+        signed: &SignedRecord,
+        decision: &ApprovableDecision,
+    ) -> bool {
         signed.approvals.iter().any(|approval| {
             approval.key == member.public_key && approval.verify(self.chain, decision)
         })
@@ -346,7 +354,7 @@ impl SeatView<'_> {
     }
 
     /// Returns whether the chain has offline keys, and enough of their holders approve the record.
-    fn has_offline_approval(&self, signed: &SignedRecord, decision: &Decision) -> bool {
+    fn has_offline_approval(&self, signed: &SignedRecord, decision: &ApprovableDecision) -> bool {
         let authorities = &self.rules.authorities;
         authorities.offline_keys_approve(self.chain, decision, &signed.approvals) == Some(true)
     }
@@ -357,7 +365,7 @@ impl SeatView<'_> {
 
     /// Returns whether the record needs neither the change delay nor the approval of the offline
     /// keys (the first three cases of rule 6).
-    fn is_immediate(&self, signed: &SignedRecord, decision: &Decision) -> bool {
+    fn is_immediate(&self, signed: &SignedRecord, decision: &ApprovableDecision) -> bool {
         // A change of the chain's rules or owners always waits. Cancelling a scheduled fork or
         // parameter change does not, so that a mistake can be stopped in time.
         let params_change = signed.record.kind.params();
@@ -367,7 +375,7 @@ impl SeatView<'_> {
         }
 
         let moved_seats = self.moved_seats(signed, decision);
-        let moves_no_seat = moved_seats.gained + moved_seats.lost == 0;
+        let moves_no_seat = moved_seats.gained_count + moved_seats.lost_count == 0;
         if moves_no_seat && self.is_needless(signed, decision) && !mutant!(RenumberedAtOnce) {
             return false;
         }
@@ -376,12 +384,12 @@ impl SeatView<'_> {
     }
 
     /// Counts the nodes that gain or lose a seat by the record.
-    fn moved_seats(&self, signed: &SignedRecord, decision: &Decision) -> MovedSeats {
+    fn moved_seats(&self, signed: &SignedRecord, decision: &ApprovableDecision) -> MovedSeats {
         let old_members = self.validators.members();
         let new_members = &signed.record.members;
         let mut moved_seats = MovedSeats {
-            gained: members_not_in(new_members, old_members).count(),
-            lost: 0,
+            gained_count: members_not_in(new_members, old_members).count(),
+            lost_count: 0,
             lost_with_approval: 0,
             lost_and_replaceable: 0,
         };
@@ -394,7 +402,7 @@ impl SeatView<'_> {
                 || self.validators.is_vacant(key)
                 || self.validators.is_revoked(key);
 
-            moved_seats.lost += 1;
+            moved_seats.lost_count += 1;
             moved_seats.lost_with_approval += usize::from(has_approved);
             moved_seats.lost_and_replaceable += usize::from(may_be_replaced_at_once);
         }
@@ -404,7 +412,7 @@ impl SeatView<'_> {
 
     /// Returns whether a record that moves no seat would only start a new epoch that no validator
     /// has asked for. Such a record would void all pending ones for nothing.
-    fn is_needless(&self, signed: &SignedRecord, decision: &Decision) -> bool {
+    fn is_needless(&self, signed: &SignedRecord, decision: &ApprovableDecision) -> bool {
         let record = &signed.record;
         let revokes_node = match (self.validators.ownership(), record.ownership.as_deref()) {
             (Some(old), Some(new)) => new.revocation_count() > old.revocation_count(),
@@ -428,7 +436,7 @@ impl SeatView<'_> {
 
     /// Checks that enough of the new validators are live to form their quorum. Otherwise the chain
     /// would halt as soon as the record took force.
-    fn check_live_quorum(&self, new_members: &[Member]) -> Result<(), SeatFault> {
+    fn check_live_quorum(&self, new_members: &[Member]) -> Result<(), SeatChangeObjection> {
         let live = new_members
             .iter()
             .filter(|member| (self.is_live)(&member.public_key))
@@ -441,8 +449,8 @@ impl SeatView<'_> {
             return Ok(());
         }
 
-        Err(SeatFault::NoLiveQuorum {
-            live,
+        Err(SeatChangeObjection::NoLiveQuorum {
+            live_validators: live,
             validator_count: new_members.len(),
             quorum,
         })
@@ -475,7 +483,7 @@ fn is_placeholder(member: &Member, signed: &SignedRecord) -> bool {
         .members
         .iter()
         .zip(&ownership.seats)
-        .any(|(holder, seat)| holder == member && seat.tenure == Tenure::Vacant)
+        .any(|(holder, seat)| holder == member && seat.tenure == SeatEntitlement::Vacant)
 }
 
 /// Returns those of `members` that have no seat among `others`.

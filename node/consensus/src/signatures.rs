@@ -26,13 +26,13 @@ const MAX_GUARDED_ROUNDS: usize = 1_024;
 /// The kinds of statement, in the order in which a round produces them. A validator signs at most
 /// one of each kind in a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum StatementKind {
+enum SignedMessageKind {
     Proposal,
     Prevote,
     Precommit,
 }
 
-impl From<VoteKind> for StatementKind {
+impl From<VoteKind> for SignedMessageKind {
     fn from(kind: VoteKind) -> Self {
         match kind {
             VoteKind::Prevote => Self::Prevote,
@@ -48,7 +48,7 @@ struct SigningPosition {
     epoch: Epoch,
     height: Height,
     round: Round,
-    kind: StatementKind,
+    kind: SignedMessageKind,
 }
 
 impl SigningPosition {
@@ -70,7 +70,7 @@ impl SigningPosition {
             epoch,
             height,
             round,
-            kind: StatementKind::Proposal,
+            kind: SignedMessageKind::Proposal,
         }
     }
 }
@@ -79,13 +79,13 @@ impl SigningPosition {
 #[derive(Debug, Default)]
 struct SigningGuard {
     /// The SHA-256 digest of each signed message, by round and kind.
-    digests_by_round: BTreeMap<Round, BTreeMap<StatementKind, Hash>>,
+    digests_by_round: BTreeMap<Round, BTreeMap<SignedMessageKind, Hash>>,
 }
 
 impl SigningGuard {
     /// Records a statement. Returns `false` if it contradicts an earlier one, or if its round is so
     /// old that the guard cannot know.
-    fn admit(&mut self, round: Round, kind: StatementKind, message: &[u8]) -> bool {
+    fn admit(&mut self, round: Round, kind: SignedMessageKind, message: &[u8]) -> bool {
         let is_full = self.digests_by_round.len() >= MAX_GUARDED_ROUNDS;
         let lowest_round = self
             .digests_by_round
@@ -108,17 +108,17 @@ impl SigningGuard {
     }
 
     /// Returns the digest of the statement that this node has signed for this round and kind.
-    fn signed_digest(&self, round: Round, kind: StatementKind) -> Option<&Hash> {
+    fn signed_digest(&self, round: Round, kind: SignedMessageKind) -> Option<&Hash> {
         self.digests_by_round.get(&round)?.get(&kind)
     }
 }
 
 /// The error for a statement that would contradict one that this node has already signed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("would sign a second {statement_name} at height {height}, round {round}")]
-pub struct Contradiction {
+#[error("would sign a second {message_kind} at height {height}, round {round}")]
+pub struct DoubleSignError {
     /// Either "proposal" or "vote".
-    statement_name: &'static str,
+    message_kind: &'static str,
     height: u64,
     round: Round,
 }
@@ -168,7 +168,7 @@ impl ConsensusSigner {
     pub(crate) fn restore_proposal(&mut self, proposal: &Proposal) -> bool {
         let message = proposal.sign_bytes(&self.chain);
         self.guard
-            .admit(proposal.round, StatementKind::Proposal, &message)
+            .admit(proposal.round, SignedMessageKind::Proposal, &message)
     }
 
     /// Returns whether this node remembers signing exactly this vote at the current height.
@@ -233,18 +233,18 @@ impl ConsensusSigner {
         &mut self,
         position: SigningPosition,
         message: &[u8],
-    ) -> Result<Option<Signature>, Contradiction> {
+    ) -> Result<Option<Signature>, DoubleSignError> {
         if self.is_too_late(position) {
             return Ok(None);
         }
 
         if !self.guard.admit(position.round, position.kind, message) {
             let statement_name = match position.kind {
-                StatementKind::Proposal => "proposal",
-                StatementKind::Prevote | StatementKind::Precommit => "vote",
+                SignedMessageKind::Proposal => "proposal",
+                SignedMessageKind::Prevote | SignedMessageKind::Precommit => "vote",
             };
-            return Err(Contradiction {
-                statement_name,
+            return Err(DoubleSignError {
+                message_kind: statement_name,
                 height: position.height.0,
                 round: position.round,
             });
@@ -255,7 +255,7 @@ impl ConsensusSigner {
     }
 
     /// Signs a vote, or returns `None` if it is too late for its position.
-    pub(crate) fn sign_vote(&mut self, vote: Vote) -> Result<Option<SignedVote>, Contradiction> {
+    pub(crate) fn sign_vote(&mut self, vote: Vote) -> Result<Option<SignedVote>, DoubleSignError> {
         let message = vote.sign_bytes(&self.chain);
         let signature = self.sign(SigningPosition::of_vote(&vote), &message)?;
         Ok(signature.map(|signature| SignedVote { vote, signature }))
@@ -265,7 +265,7 @@ impl ConsensusSigner {
     pub(crate) fn sign_proposal(
         &mut self,
         proposal: Proposal,
-    ) -> Result<Option<SignedProposal>, Contradiction> {
+    ) -> Result<Option<SignedProposal>, DoubleSignError> {
         let message = proposal.sign_bytes(&self.chain);
         let signature = self.sign(SigningPosition::of_proposal(&proposal), &message)?;
         Ok(signature.map(|signature| SignedProposal {

@@ -12,12 +12,12 @@ use crate::input::BlockSummary;
 /// Reading a summary hashes every transaction of the block. The driver needs the same summary three
 /// times: when a proposal arrives, when it is processed, and before its block is executed.
 #[derive(Debug)]
-pub(crate) struct SummaryCache {
+pub(crate) struct BlockSummaryCache {
     read_summary: fn(&[u8]) -> Option<BlockSummary>,
     newest: Option<(Bytes, BlockSummary)>,
 }
 
-impl SummaryCache {
+impl BlockSummaryCache {
     /// Creates an empty cache that reads blocks with `read_summary`.
     pub(crate) fn new(read_summary: fn(&[u8]) -> Option<BlockSummary>) -> Self {
         Self {

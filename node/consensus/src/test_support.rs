@@ -14,7 +14,7 @@ pub(crate) fn key(number: u8) -> KeyPair {
 pub(crate) fn chain() -> ChainRef {
     ChainRef {
         id: ChainId(7),
-        genesis: Hash([9; 32]),
+        genesis_hash: Hash([9; 32]),
     }
 }
 
@@ -30,7 +30,7 @@ pub(crate) fn set(epoch: u64, members: &[u8]) -> ValidatorSet {
     let record = EpochRecord {
         number: Epoch(epoch),
         kind: RecordKind::Planned,
-        succeeds: Hash([0; 32]),
+        predecessor_hash: Hash([0; 32]),
         members: members.iter().copied().map(member).collect(),
         base_height: Height(0),
         expiry_height: None,

@@ -14,9 +14,11 @@ use axolotl_common::{Epoch, Hash, Height, Round, SignedRecord};
 use bytes::Bytes;
 
 use crate::{
-    agent::{self, Agent, AgentConfig, AgentEvent, AgentInput, LocalView, Unfitness, VetoTiming},
-    amnesia::Amnesia,
-    driver::{Admission, Driver},
+    agent::{
+        self, Agent, AgentConfig, AgentEvent, AgentInput, LocalView, SealVetoTiming, Unfitness,
+    },
+    amnesia::KnownLogLosses,
+    driver::{Driver, MessageAdmission},
     effect::Effect,
     heartbeats::{Heartbeats, SignedHeartbeat},
     input::{ConsensusConfig, ExecutionVerdict, HeightStart, Input, Now},
@@ -24,7 +26,7 @@ use crate::{
     message::Message,
     mutant,
     pending::{PendingRecord, PendingRecords},
-    seats::{SeatFault, SeatOutlook, SeatView},
+    seats::{PeerLivenessView, SeatChangeContext, SeatChangeObjection},
 };
 
 /// The back-off after a record was proposed in vain is at most two to this power, in heights.
@@ -36,8 +38,8 @@ pub struct Validator {
     agent: Agent,
     pending_records: PendingRecords,
     /// What the agent's last input said about the chain and the peers.
-    seat_outlook: SeatOutlook,
-    record_backoff: RecordBackoff,
+    seat_outlook: PeerLivenessView,
+    record_backoff: RecordProposalBackoff,
     /// `None` while the chain's timing needs no heartbeats.
     heartbeats: Option<Heartbeats>,
     /// How long the veto against a seal lasts, unless heartbeats prove that the missing validators
@@ -48,7 +50,7 @@ pub struct Validator {
 /// Exponential back-off for putting pending records into this node's blocks. A record that the
 /// other validators refuse costs a round each time that it is proposed.
 #[derive(Debug, Default)]
-struct RecordBackoff {
+struct RecordProposalBackoff {
     /// The height at which this node last proposed a record, and that record's epoch.
     last_proposed: Option<(Height, Epoch)>,
     /// How many times in a row a proposed record was not finalised, up to `MAX_BACKOFF_EXPONENT`.
@@ -66,8 +68,8 @@ impl Validator {
             full_veto_duration: Duration::from_millis(config.timing.seal_veto_ms),
             driver: Driver::new(config),
             pending_records: PendingRecords::default(),
-            seat_outlook: SeatOutlook::default(),
-            record_backoff: RecordBackoff::default(),
+            seat_outlook: PeerLivenessView::default(),
+            record_backoff: RecordProposalBackoff::default(),
         }
     }
 
@@ -77,7 +79,7 @@ impl Validator {
     }
 
     /// Restores what the consensus log is known to have lost. See [`Driver::restore_amnesia`].
-    pub fn restore_amnesia(&mut self, amnesia: Amnesia) {
+    pub fn restore_amnesia(&mut self, amnesia: KnownLogLosses) {
         self.driver.restore_amnesia(amnesia);
     }
 
@@ -144,10 +146,10 @@ impl Validator {
 
     /// Processes another validator's heartbeat, and returns whether to relay it. A heartbeat may
     /// bring [`Self::wakes_at`] forward.
-    pub fn receive_heartbeat(&mut self, now: Now, signed: SignedHeartbeat) -> Admission {
+    pub fn receive_heartbeat(&mut self, now: Now, signed: SignedHeartbeat) -> MessageAdmission {
         match &mut self.heartbeats {
             Some(heartbeats) => heartbeats.receive(now, &self.driver, signed),
-            None => Admission::Ignore("this chain has no heartbeats"),
+            None => MessageAdmission::Ignore("this chain has no heartbeats"),
         }
     }
 
@@ -155,7 +157,7 @@ impl Validator {
         // Only the agent's inputs carry the node's view. Keep the parts of it that are needed to
         // judge a change of the validators when a block is built or checked.
         let node_view = &input.node_view;
-        self.seat_outlook = SeatOutlook::from(node_view);
+        self.seat_outlook = PeerLivenessView::from(node_view);
         let connected_peers = node_view.connected_peers.iter().map(|peer| peer.key);
         self.driver.note_connected(connected_peers);
 
@@ -202,9 +204,9 @@ impl Validator {
 
     /// Returns how long the veto against a seal lasts, and how old the last heartbeats of a quorum
     /// are.
-    fn veto_timing(&self, now: Now, node_view: &LocalView) -> VetoTiming {
+    fn veto_timing(&self, now: Now, node_view: &LocalView) -> SealVetoTiming {
         let Some(heartbeats) = &self.heartbeats else {
-            return VetoTiming {
+            return SealVetoTiming {
                 duration: self.full_veto_duration,
                 time_since_quorum_heartbeats: None,
             };
@@ -217,7 +219,7 @@ impl Validator {
             None => self.full_veto_duration,
         };
 
-        VetoTiming {
+        SealVetoTiming {
             duration,
             time_since_quorum_heartbeats: heartbeats.time_since_quorum_contact(now),
         }
@@ -225,7 +227,7 @@ impl Validator {
 
     /// Returns why this node does not vote for a valid block. It can object only to a block that
     /// carries a planned record, and only while no quorum supports that block.
-    fn objection_to(&self, now: Now, block: &Hash) -> Option<SeatFault> {
+    fn objection_to(&self, now: Now, block: &Hash) -> Option<SeatChangeObjection> {
         let block_bytes = self.driver.block_with_refusable_record(block)?;
         let signed = (self.agent.config().planned_record_in)(block_bytes)?;
 
@@ -241,18 +243,18 @@ impl Validator {
         now: Now,
         signed: &SignedRecord,
         received_at: Now,
-    ) -> Result<(), SeatFault> {
+    ) -> Result<(), SeatChangeObjection> {
         let Some(validators) = self.driver.validators() else {
             return Ok(());
         };
         if self.pending_records.is_superseded(validators, signed) {
-            return Err(SeatFault::Withdrawn);
+            return Err(SeatChangeObjection::Withdrawn);
         }
 
-        let seat_view = SeatView {
+        let seat_view = SeatChangeContext {
             chain: self.agent.chain(),
             rules: &self.agent.config().seat_rules,
-            obeyed_generation: self.seat_outlook.obeyed_generation,
+            obeyed_authority_generation: self.seat_outlook.obeyed_authority_generation,
             validators,
             is_silent: &|key| self.driver.is_silent(now, key),
             is_live: &|key| {
@@ -313,7 +315,7 @@ impl Validator {
     }
 
     /// Returns whether to admit a message, without processing it. See [`Driver::judge`].
-    pub fn judge(&mut self, message: &Message) -> Admission {
+    pub fn judge(&mut self, message: &Message) -> MessageAdmission {
         self.driver.judge(message)
     }
 
@@ -329,7 +331,10 @@ impl Validator {
 
     /// Returns all pending records, each with the reason why this node would not vote for it now,
     /// if there is one.
-    pub fn pending_changes(&self, now: Now) -> Vec<(Arc<SignedRecord>, Option<SeatFault>)> {
+    pub fn pending_changes(
+        &self,
+        now: Now,
+    ) -> Vec<(Arc<SignedRecord>, Option<SeatChangeObjection>)> {
         let with_objection = |pending: &PendingRecord| {
             let objection = self
                 .judge_change(now, &pending.signed, pending.received_at)
@@ -364,7 +369,7 @@ impl Validator {
     }
 }
 
-impl RecordBackoff {
+impl RecordProposalBackoff {
     /// Updates the back-off once the height at which this node proposed a record is decided.
     fn on_new_height(&mut self, height: Height, pending: &PendingRecords) {
         let decided_attempt = self

@@ -13,7 +13,7 @@
 //!   leader that never received the transaction would go on leading with empty blocks.
 //! - A peer that connects is sent the transactions in the pool. A peer that is still syncing then
 //!   discards most of them, and [fetches the pool](pool_sync) later.
-//! - After a restart, the transactions in the pool's journal return to the pool ([`Readmission`]).
+//! - After a restart, the transactions in the pool's journal return to the pool ([`JournalReadmission`]).
 //!   They are gossiped again once this node has caught up.
 
 mod early;
@@ -36,7 +36,7 @@ use axolotl_network::{
 use axolotl_txpool::{Recovered, SenderState, TxOrigin, TxPool, TxPoolError};
 use tokio::sync::{Semaphore, mpsc};
 
-use self::early::EarlyTxQueue;
+use self::early::TxRetryQueue;
 use crate::{
     engine::sender_state,
     inbox_budget::{InboxBudget, InboxReservation},
@@ -112,7 +112,7 @@ struct PeerBatch {
 }
 
 /// A gossiped batch that added transactions to the pool, and may have to be relayed.
-struct RelayCandidate {
+struct BatchAwaitingRelay {
     token: MessageToken,
     queued_at: Instant,
     /// The transactions that the batch added to the pool.
@@ -121,7 +121,7 @@ struct RelayCandidate {
 
 /// A handle that passes transactions to the [`TransactionTasks`]. It is cheap to clone.
 #[derive(Clone)]
-pub struct Transactions {
+pub struct TransactionGossip {
     chain: Chain,
     txpool: TxPool,
     /// Transactions of this node's clients that wait to be gossiped.
@@ -129,19 +129,19 @@ pub struct Transactions {
     /// Batches from peers that wait to be decoded.
     inbox: mpsc::Sender<PeerBatch>,
     inbox_budget: InboxBudget,
-    relay_queue: mpsc::Sender<RelayCandidate>,
-    retry_queue: EarlyTxQueue,
+    relay_queue: mpsc::Sender<BatchAwaitingRelay>,
+    retry_queue: TxRetryQueue,
     network: Network,
     spans: Spans,
 }
 
 /// The tasks that process transactions from clients and peers.
 pub struct TransactionTasks {
-    handle: Transactions,
+    handle: TransactionGossip,
     outbox: mpsc::Receiver<Tx>,
     inbox: mpsc::Receiver<PeerBatch>,
-    relay_queue: mpsc::Receiver<RelayCandidate>,
-    retry_queue: early::EarlyTxReceiver,
+    relay_queue: mpsc::Receiver<BatchAwaitingRelay>,
+    retry_queue: early::RetryQueueReceiver,
 }
 
 /// Creates a handle and the tasks behind it. The arrival of transactions is recorded in `spans`.
@@ -150,13 +150,13 @@ pub fn new(
     txpool: TxPool,
     network: Network,
     spans: Spans,
-) -> (Transactions, TransactionTasks) {
+) -> (TransactionGossip, TransactionTasks) {
     let (outbox_sender, outbox_receiver) = mpsc::channel(OUTBOX_CAPACITY);
     let (inbox_sender, inbox_receiver) = mpsc::channel(INBOX_CAPACITY);
     let (relay_sender, relay_receiver) = mpsc::channel(RELAY_QUEUE_CAPACITY);
-    let (early_sender, early_receiver) = EarlyTxQueue::new();
+    let (early_sender, early_receiver) = TxRetryQueue::new();
 
-    let handle = Transactions {
+    let handle = TransactionGossip {
         chain,
         txpool,
         outbox: outbox_sender,
@@ -177,7 +177,7 @@ pub fn new(
     (handle, tasks)
 }
 
-impl Transactions {
+impl TransactionGossip {
     /// Queues a client's transaction, which is already in the pool, to be gossiped. If the queue is
     /// full, the transaction is not gossiped, but stays in the pool.
     pub fn gossip(&self, tx: Tx) {
@@ -313,7 +313,7 @@ impl Transactions {
 
         match (outcome, peer_batch.token) {
             (PeerBatchOutcome::Added(hashes), Some(token)) => {
-                let candidate = RelayCandidate {
+                let candidate = BatchAwaitingRelay {
                     token,
                     queued_at: Instant::now(),
                     new_hashes: hashes,
@@ -364,7 +364,7 @@ fn log_send_failure(result: Result<(), PublishError>) {
 struct InclusionProgress {
     /// The value of [`TxPool::reached`] at that reminder. The pool numbers transactions as they
     /// arrive, and blocks have skipped the executable ones with lower numbers.
-    reached_arrival: u64,
+    last_included_arrival: u64,
     /// When the pool was last searched for skipped transactions.
     last_search_at: Instant,
 }
@@ -372,7 +372,7 @@ struct InclusionProgress {
 impl TransactionTasks {
     /// Runs the tasks until every handle is dropped. `caught_up` must resolve when this node holds
     /// the newest blocks and is connected to a quorum.
-    pub async fn run(self, readmission: Readmission, caught_up: impl Future<Output = ()>) {
+    pub async fn run(self, readmission: JournalReadmission, caught_up: impl Future<Output = ()>) {
         let handle = self.handle;
         let finish_readmission = async {
             caught_up.await;
@@ -399,16 +399,16 @@ impl TransactionTasks {
 /// for example. Deferred transactions stay in the journal, and are checked again once the node has
 /// caught up.
 #[derive(Debug, Default)]
-pub struct Readmission {
+pub struct JournalReadmission {
     /// Transactions that are back in the pool, and have yet to be gossiped.
-    admitted: Vec<Tx>,
+    readmitted: Vec<Tx>,
     /// Transactions that a newer head may allow.
     deferred: Vec<Tx>,
     /// Number of transactions that no future block can include. Most are already in a block.
     refused_count: usize,
 }
 
-impl Readmission {
+impl JournalReadmission {
     /// Adds to the pool the recovered transactions that the current head allows.
     pub fn begin(chain: &Chain, txpool: &TxPool, recovered: Recovered) -> Self {
         let Recovered {
@@ -444,7 +444,7 @@ impl Readmission {
         if journaled_count + interrupted.len() > 0 {
             tracing::info!(
                 found = journaled_count,
-                pooled = readmission.admitted.len(),
+                pooled = readmission.readmitted.len(),
                 later = readmission.deferred.len(),
                 refused = readmission.refused_count,
                 interrupted = interrupted.len(),
@@ -467,7 +467,7 @@ impl Readmission {
         for tx in std::mem::take(&mut self.deferred) {
             let account = sender_state(&params, &*state, tx.sender());
             match txpool.add(Arc::clone(&tx), TxOrigin::Returned, account) {
-                Ok(_) | Err(TxPoolError::AlreadyKnown) => self.admitted.push(tx),
+                Ok(_) | Err(TxPoolError::AlreadyKnown) => self.readmitted.push(tx),
                 Err(error) if error.may_pass() => self.deferred.push(tx),
                 Err(error) => {
                     tracing::debug!(
@@ -483,7 +483,7 @@ impl Readmission {
 
     /// Gossips the transactions that are back in the pool, and retries the deferred ones. Drops
     /// those that are still deferred after the last attempt.
-    async fn finish(mut self, handle: &Transactions) {
+    async fn finish(mut self, handle: &TransactionGossip) {
         for attempt in 0..READMISSION_ATTEMPTS {
             if attempt > 0 {
                 tokio::time::sleep(READMISSION_INTERVAL).await;
@@ -503,7 +503,7 @@ impl Readmission {
                 }
             }
 
-            for tx in self.admitted.drain(..) {
+            for tx in self.readmitted.drain(..) {
                 // A block may have included the transaction since it was readmitted.
                 if !handle.txpool.contains(&tx.hash()) {
                     continue;
@@ -532,7 +532,7 @@ impl Readmission {
 ///
 /// Batches that arrive while all threads are busy are passed to the next free thread together. So
 /// the higher the load, the fewer threads are woken per batch.
-async fn decode_peer_batches(handle: Transactions, mut inbox: mpsc::Receiver<PeerBatch>) {
+async fn decode_peer_batches(handle: TransactionGossip, mut inbox: mpsc::Receiver<PeerBatch>) {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let decoder_permits = Arc::new(Semaphore::new(cores));
     let mut received = Vec::new();
@@ -563,7 +563,10 @@ async fn decode_peer_batches(handle: Transactions, mut inbox: mpsc::Receiver<Pee
 ///
 /// A node that is not connected to the entry node may lack that transaction. Nodes that already
 /// have the batch drop the duplicate by its message ID.
-async fn relay_unincluded_batches(handle: Transactions, mut queue: mpsc::Receiver<RelayCandidate>) {
+async fn relay_unincluded_batches(
+    handle: TransactionGossip,
+    mut queue: mpsc::Receiver<BatchAwaitingRelay>,
+) {
     let mut candidates = Vec::new();
     while queue.recv_many(&mut candidates, RELAY_QUEUE_CAPACITY).await > 0 {
         let is_chain_busy = handle.chain.head().header.gas_used > u64::from(BATCH_GAS);
@@ -587,9 +590,9 @@ async fn relay_unincluded_batches(handle: Transactions, mut queue: mpsc::Receive
 
 /// Gossips the transactions of this node's clients in batches, and periodically reminds the leaders
 /// of those that blocks have skipped.
-async fn gossip_and_remind(handle: Transactions, mut outbox: mpsc::Receiver<Tx>) {
+async fn gossip_and_remind(handle: TransactionGossip, mut outbox: mpsc::Receiver<Tx>) {
     let mut progress = InclusionProgress {
-        reached_arrival: 0,
+        last_included_arrival: 0,
         last_search_at: Instant::now(),
     };
     let mut reminder_timer = tokio::time::interval(REMINDER_INTERVAL);
@@ -643,13 +646,13 @@ fn batch_interval(count: usize, collection_time: Duration) -> Duration {
 
 /// Sends the transactions of this node's clients that blocks have skipped to the leader and to the
 /// validator after it.
-fn remind_leaders(handle: &Transactions, progress: &mut InclusionProgress) {
+fn remind_leaders(handle: &TransactionGossip, progress: &mut InclusionProgress) {
     // Transactions are numbered in order of arrival. Find the number below which they were skipped.
     let reached_arrival = handle.txpool.reached();
-    let skipped_below = if reached_arrival > progress.reached_arrival {
+    let skipped_below = if reached_arrival > progress.last_included_arrival {
         // Use the number that blocks had reached at the previous reminder. Peers receive recent
         // transactions in another order, so a block can overtake one that the leader does have.
-        std::mem::replace(&mut progress.reached_arrival, reached_arrival)
+        std::mem::replace(&mut progress.last_included_arrival, reached_arrival)
     } else if progress.last_search_at.elapsed() >= INCLUSION_TIMEOUT {
         // Blocks include nothing from this pool, so every transaction counts as skipped.
         u64::MAX

@@ -43,7 +43,7 @@ fn of_slot(value: U256) -> ForkSchedule {
     }
     ForkSchedule {
         in_force: Fork(in_force),
-        next: (next != 0).then_some(ForkActivation {
+        next_activation: (next != 0).then_some(ForkActivation {
             fork: Fork(next),
             height: Height(height),
         }),
@@ -52,7 +52,7 @@ fn of_slot(value: U256) -> ForkSchedule {
 
 /// Returns the slot that holds a schedule, with its value.
 pub(crate) fn to_slot(schedule: &ForkSchedule) -> (U256, U256) {
-    let next = schedule.next;
+    let next = schedule.next_activation;
     let (height, fork) = next.map_or((0, 0), |next| (next.height.0, next.fork.0));
     (
         SLOT,

@@ -20,7 +20,7 @@ use alloy_consensus::{EMPTY_OMMER_ROOT_HASH, Header};
 use alloy_primitives::{Address, B64, B256, Bytes, U256};
 use alloy_trie::EMPTY_ROOT_HASH;
 use axolotl_common::{
-    Authorities, ChainParams, ChainRef, Origin,
+    ChainParams, ChainRef, GenesisAuthorities, Origin,
     genesis::{GenesisDocument, GenesisExcerpt, check_numbers},
     limits::{BlockLimits, MAX_MAX_BLOCK_BYTES, UnstorableBlockError, default_gas_limit},
 };
@@ -168,7 +168,7 @@ pub struct ChainSpec {
     /// Whether senders and deployers need a role from block 0 on ([`crate::permissions`]).
     pub has_permissions: bool,
     /// Keys that may sign epoch records; without any there is never a record in a block.
-    pub authorities: Authorities,
+    pub authorities: GenesisAuthorities,
     /// Block 0.
     pub genesis_block: Block,
 }
@@ -209,7 +209,7 @@ impl ChainSpec {
     ) -> Result<(Arc<Self>, StateDiff), GenesisError> {
         let parameters = Parameters::read(&doc, &mut faults);
         let mut state = alloc::read(doc.value(), &mut faults);
-        if doc.axolotl().permissions && !has_administrator(&state) {
+        if doc.axolotl().requires_account_roles && !has_administrator(&state) {
             faults.add("alloc", FieldFault::NoAdministrator);
         }
         faults.end()?;
@@ -246,8 +246,8 @@ impl ChainSpec {
             max_block_bytes: usize::try_from(doc.axolotl().max_block_bytes).unwrap_or(usize::MAX),
             max_log_bytes: doc.axolotl().max_log_bytes,
             osaka_time,
-            allows_unprotected: doc.axolotl().unprotected_transactions,
-            has_permissions: doc.axolotl().permissions,
+            allows_unprotected: doc.axolotl().allows_unprotected_transactions,
+            has_permissions: doc.axolotl().requires_account_roles,
             authorities: doc.axolotl().authorities(),
             genesis_block: Block::new(header, Vec::new(), Vec::new()),
             genesis: doc,
@@ -261,14 +261,14 @@ impl ChainSpec {
             gas_limit: self.gas_limit,
             base_fee_floor: self.base_fee_floor,
             max_block_bytes: self.max_block_bytes as u64,
-            permissions: self.has_permissions,
+            requires_account_roles: self.has_permissions,
             ..ChainParams::of_genesis(&self.genesis)
         }
     }
 
     /// Returns the highest limit of a block's bytes that the chain can have at any height. Only a record can raise it.
     pub fn block_bytes_ceiling(&self) -> u64 {
-        match self.authorities.genesis_key {
+        match self.authorities.first_authority_key {
             Some(_) => MAX_MAX_BLOCK_BYTES,
             None => self.max_block_bytes as u64,
         }

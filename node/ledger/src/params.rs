@@ -49,7 +49,7 @@ fn to_words(params: &ChainParams) -> [U256; 4] {
             params.base_fee_floor,
             params.min_block_interval_ms,
             params.empty_block_interval_ms,
-            u64::from(params.permissions) | u64::from(params.short_signatures) << 1,
+            u64::from(params.requires_account_roles) | u64::from(params.short_signatures) << 1,
         ]),
         U256::from_limbs([low, middle, high, multiple]),
         U256::from(params.block_reward.0),
@@ -82,7 +82,7 @@ fn of_words([limits, pace, recipient, reward]: [U256; 4]) -> ChainParams {
         max_base_fee_multiple: NonZeroU64::new(multiple),
         fee_recipient: AccountAddress(recipient.into_array()).non_zero(),
         block_reward: Wei(reward.saturating_to()),
-        permissions: switches & 1 != 0,
+        requires_account_roles: switches & 1 != 0,
         short_signatures: switches & 2 != 0,
     }
 }

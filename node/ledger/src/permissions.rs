@@ -110,7 +110,7 @@ impl Role {
         state: &dyn FlatState,
         account: Address,
     ) -> Result<Self, StateError> {
-        if !params.permissions {
+        if !params.requires_account_roles {
             return Ok(Self::default());
         }
         let contract = account_key(&PERMISSIONS_ADDRESS);

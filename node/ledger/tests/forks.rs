@@ -30,7 +30,7 @@ fn record(chain: &TestChain, change: ForkChange) -> EpochRecord {
     EpochRecord {
         number: Epoch(chain.validators.epoch().0 + 1),
         kind: RecordKind::Fork(change),
-        succeeds: chain.validators.record_hash(),
+        predecessor_hash: chain.validators.record_hash(),
         members: chain.validators.members().to_vec(),
         base_height: Height(chain.head.number),
         expiry_height: None,

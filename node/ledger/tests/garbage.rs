@@ -19,7 +19,7 @@ fn sample() -> &'static (Vec<u8>, Block) {
         let record = EpochRecord {
             number: Epoch(1),
             kind: RecordKind::Planned,
-            succeeds: chain.validators.record_hash(),
+            predecessor_hash: chain.validators.record_hash(),
             members: (2..=5).map(member).collect(),
             base_height: Height(0),
             expiry_height: None,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256, hex, keccak256};
 use axolotl_common::{
-    Approval, Decision, Epoch, EpochRecord, Height, KeyPair, ParamsChange, ValidatorSet,
+    ApprovableDecision, Approval, Epoch, EpochRecord, Height, KeyPair, ParamsChange, ValidatorSet,
     membership::RecordKind,
 };
 use axolotl_ledger::{
@@ -36,7 +36,7 @@ fn record(chain: &TestChain, change: ParamsChange) -> (EpochRecord, Bytes) {
     let record = EpochRecord {
         number: Epoch(chain.validators.epoch().0 + 1),
         kind: RecordKind::Params(change),
-        succeeds: chain.validators.record_hash(),
+        predecessor_hash: chain.validators.record_hash(),
         members: chain.validators.members().to_vec(),
         base_height: Height(chain.head.number),
         expiry_height: None,
@@ -293,7 +293,7 @@ fn offline_keys_replace_an_administrator_who_has_opted_in() {
         let hash = signed.record.hash(&chain.spec.chain);
         signed.approvals.push(Approval::new(
             &chain.spec.chain,
-            &Decision::Record { hash },
+            &ApprovableDecision::Record { hash },
             signer,
         ));
         offer(chain, encode_record(&signed))

@@ -3,10 +3,11 @@
 use crate::support::*;
 use alloy_primitives::{Address, Bytes, TxKind};
 use axolotl_common::{
-    Approval, Decision, Epoch, EpochRecord, Hash, Height, KeyPair, SignedRecord, ValidatorSet,
+    ApprovableDecision, Approval, Epoch, EpochRecord, Hash, Height, KeyPair, SignedRecord,
+    ValidatorSet,
     membership::RecordKind,
-    owners::Founder,
-    recovery::{Acknowledgement, Ballot, Handover, RegistryStart, StartId},
+    owners::FoundingOwner,
+    recovery::{Ballot, DraftAcknowledgement, EpochHandover, RegistryStart, StartId},
 };
 use axolotl_ledger::{
     Block, BlockAttributes,
@@ -20,7 +21,7 @@ fn record(chain: &TestChain) -> EpochRecord {
     EpochRecord {
         number: Epoch(3),
         kind: RecordKind::Planned,
-        succeeds: chain.validators.record_hash(),
+        predecessor_hash: chain.validators.record_hash(),
         members: (2..=5).map(member).collect(),
         base_height: Height(0),
         expiry_height: Some(Height(2)),
@@ -66,7 +67,7 @@ fn a_record_that_means_nothing_here_is_refused() {
         record(&chain).sign(&spec.chain, &axolotl_common::KeyPair::from_seed(&[1; 32]));
     let cases: [(Bytes, &str); 10] = [
         (change(&|r| r.kind = RecordKind::Recovery), "only planned"),
-        (change(&|r| r.succeeds = Hash([1; 32])), "succeeds"),
+        (change(&|r| r.predecessor_hash = Hash([1; 32])), "succeeds"),
         (change(&|r| r.number = Epoch(0)), "does not come after"),
         (change(&|r| r.number = Epoch(5_000)), "more than 1024"),
         (change(&|r| r.expiry_height = Some(Height(1))), "expired"),
@@ -99,7 +100,7 @@ fn a_record_that_means_nothing_here_is_refused() {
 fn recovery(chain: &TestChain, kind: RecordKind, by: &[u8]) -> SignedRecord {
     let ballot = Ballot {
         start: RegistryStart {
-            counter: 1,
+            start_number: 1,
             id: StartId([1; 16]),
         },
         attempt: 1,
@@ -109,11 +110,11 @@ fn recovery(chain: &TestChain, kind: RecordKind, by: &[u8]) -> SignedRecord {
         kind,
         members: [1, 2, 5, 6].map(member).to_vec(),
         expiry_height: None,
-        handover: Some(Box::new(Handover {
+        handover: Some(Box::new(EpochHandover {
             ballot,
-            statements: Vec::new(),
-            base: Hash(chain.hash.0),
-            adopted: false,
+            seal_statements: Vec::new(),
+            base_block_hash: Hash(chain.hash.0),
+            is_base_adopted: false,
         })),
         ..record(chain)
     };
@@ -122,7 +123,7 @@ fn recovery(chain: &TestChain, kind: RecordKind, by: &[u8]) -> SignedRecord {
     let mut signed = record.sign(name, &authority());
     let acknowledge = |i: &u8| {
         let key = axolotl_common::KeyPair::from_seed(&[*i; 32]);
-        Acknowledgement::new(name, ballot, &draft, &key)
+        DraftAcknowledgement::new(name, ballot, &draft, &key)
     };
     signed.acknowledgements = by.iter().map(acknowledge).collect();
     signed
@@ -196,7 +197,7 @@ fn the_first_block_of_a_recovery_epoch_carries_its_record() {
 #[test]
 fn the_first_block_of_a_forced_or_restarted_epoch_keeps_the_owners_consent() {
     let owner = |i: u8| KeyPair::from_seed(&[100 + i; 32]);
-    let founder = |i: u8| Founder {
+    let founder = |i: u8| FoundingOwner {
         name: format!("org{i}").parse().unwrap(),
         key: owner(i).public(),
         validators: vec![member(i).public_key],
@@ -211,8 +212,10 @@ fn the_first_block_of_a_forced_or_restarted_epoch_keeps_the_owners_consent() {
         let name = chain.spec.chain;
         let mut signed = recovery(&chain, kind, &[1, 2, 5]);
         let decision = match signed.record.kind {
-            RecordKind::Forced => Decision::DataLoss { epoch: Epoch(0) },
-            _ => Decision::Record {
+            RecordKind::Forced => ApprovableDecision::DataLoss {
+                lost_epoch: Epoch(0),
+            },
+            _ => ApprovableDecision::Record {
                 hash: signed.record.hash(&name),
             },
         };

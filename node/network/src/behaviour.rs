@@ -103,7 +103,7 @@ pub(crate) fn chain_label(chain: &ChainRef) -> String {
     format!(
         "axolotl/{}/{}",
         chain.id,
-        hex::encode(&chain.genesis.0[..4])
+        hex::encode(&chain.genesis_hash.0[..4])
     )
 }
 
@@ -322,7 +322,7 @@ mod tests {
     fn topics_name_the_chain() {
         let topics = Topics::new(&ChainRef {
             id: ChainId(1337),
-            genesis: Hash([0xab; 32]),
+            genesis_hash: Hash([0xab; 32]),
         });
         assert_eq!(
             topics.consensus.hash().as_str(),

@@ -23,7 +23,7 @@ mod bounded;
 use std::{io, marker::PhantomData};
 
 use alloy_primitives::Bytes;
-use axolotl_common::{BlockProof, ChainId, ChainRef, Epoch, Hash, Height, SignedRecord};
+use axolotl_common::{ChainId, ChainRef, Epoch, FinalityProof, Hash, Height, SignedRecord};
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::{StreamProtocol, request_response};
 use serde::{Deserialize, Serialize, de};
@@ -68,7 +68,7 @@ pub struct SyncBlock {
     /// The encoded block.
     pub block: Bytes,
     /// Proof that the block is final.
-    pub proof: BlockProof,
+    pub proof: FinalityProof,
 }
 
 impl SyncBlock {
@@ -149,7 +149,7 @@ impl From<PeerStatus> for WireStatus {
         version.truncate(end);
         Self {
             chain_id: status.chain.id.0,
-            genesis: ByteArray::new(status.chain.genesis.0),
+            genesis: ByteArray::new(status.chain.genesis_hash.0),
             height: status.height,
             oldest: status.oldest,
             head: ByteArray::new(status.head.0),
@@ -180,7 +180,7 @@ impl TryFrom<WireStatus> for PeerStatus {
         Ok(Self {
             chain: ChainRef {
                 id: ChainId(wire.chain_id),
-                genesis: Hash(wire.genesis.into_array()),
+                genesis_hash: Hash(wire.genesis.into_array()),
             },
             height: wire.height,
             oldest: wire.oldest,

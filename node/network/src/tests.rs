@@ -22,7 +22,7 @@ pub(super) const MAX_BLOCK_BYTES: usize = 2 << 20;
 pub(super) fn chain(tag: u8) -> ChainRef {
     ChainRef {
         id: ChainId(1337),
-        genesis: Hash([tag; 32]),
+        genesis_hash: Hash([tag; 32]),
     }
 }
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 use axolotl_chain::{BlockFeed, Chain, SnapshotFileError};
-use axolotl_common::{Height, registry_api::SnapshotTicket};
+use axolotl_common::{Height, registry_api::SnapshotReadTicket};
 use axolotl_service::{duty_cycle::DutyCycle, http_server::Connection};
 use axum::{
     Extension,
@@ -43,9 +43,9 @@ pub(super) async fn stream(
     headers: HeaderMap,
 ) -> Response {
     let connection = connection.map(|Extension(connection)| connection);
-    let export = move |chain: &Chain, ticket: &SnapshotTicket, outlet: &Outlet| {
+    let export = move |chain: &Chain, ticket: &SnapshotReadTicket, outlet: &Outlet| {
         let feed = BlockFeed::new(chain.clone(), Height(query.from)).with_results(query.receipts);
-        follow(feed, DutyCycle::new(ticket.cpu_percent), outlet)
+        follow(feed, DutyCycle::new(ticket.max_cpu_percent), outlet)
     };
     let places = &rpc.exports.block_streams;
     start(&rpc, connection.as_ref(), &headers, places, export).into_response()

@@ -106,7 +106,7 @@ impl Request {
         let found = indexed(rpc, &self.address, places, Order::NewestFirst, self.limit)?;
         let mut answer = rpc.answer();
         answer.push(b"{\"completeFrom\":")?;
-        answer.push_json(&U64::from(found.complete_from.0))?;
+        answer.push_json(&U64::from(found.complete_from_height.0))?;
         answer.push(b",\"transactions\":[")?;
         let mut is_first = true;
         for (Height(height), index) in found.positions {

@@ -16,7 +16,7 @@ use std::{
 
 use axolotl_chain::{Chain, SnapshotFileError};
 use axolotl_common::{
-    registry_api::{Notice, SNAPSHOT_TICKET_HEADER, SnapshotTicket},
+    registry_api::{Notice, SNAPSHOT_TICKET_HEADER, SnapshotReadTicket},
     signed_request::MAX_CLOCK_SKEW_MS,
 };
 use axolotl_service::http_server::Connection;
@@ -95,12 +95,12 @@ impl Exports {
 }
 
 /// Returns the ticket of a request, if it is valid, and uses it up.
-fn redeem(rpc: &Rpc, headers: &HeaderMap) -> Result<SnapshotTicket, ExportRefusal> {
+fn redeem(rpc: &Rpc, headers: &HeaderMap) -> Result<SnapshotReadTicket, ExportRefusal> {
     let node = &rpc.context.node;
     let shown = headers.get(SNAPSHOT_TICKET_HEADER);
     let ticket = shown.and_then(|json| serde_json::from_slice(json.as_bytes()).ok());
-    let is_valid = |ticket: &SnapshotTicket| {
-        ticket.genesis == rpc.chain().spec().chain.genesis
+    let is_valid = |ticket: &SnapshotReadTicket| {
+        ticket.genesis_hash == rpc.chain().spec().chain.genesis_hash
             && node
                 .authority(ticket.appointment.as_deref())
                 .is_some_and(|key| key.verify(&ticket.sign_bytes(), &ticket.signature))
@@ -120,7 +120,7 @@ pub(super) fn start(
     connection: Option<&Connection>,
     headers: &HeaderMap,
     places: &Arc<Semaphore>,
-    export: impl FnOnce(&Chain, &SnapshotTicket, &Outlet) -> Result<(), SnapshotFileError>
+    export: impl FnOnce(&Chain, &SnapshotReadTicket, &Outlet) -> Result<(), SnapshotFileError>
     + Send
     + 'static,
 ) -> Result<Response, ExportRefusal> {

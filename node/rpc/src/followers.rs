@@ -12,9 +12,7 @@ use std::{
     time::Duration,
 };
 
-use axolotl_chain::{
-    Head, RawBlock, ServedBlock, StateSyncRequester, StorageError, serve_snapshot,
-};
+use axolotl_chain::{Head, RawBlock, ServedBlock, StateSyncPriority, StorageError, serve_snapshot};
 use axolotl_common::{Epoch, Height, SignedRecord, membership::RecordKind};
 use axolotl_jsonrpc::reasons::{BLOCK_NOT_HELD, FOLLOWERS_NOT_SERVED};
 use parking_lot::Mutex;
@@ -134,7 +132,7 @@ fn reply(rpc: &RpcCall, request: SyncRequest) -> Answer {
         ))?),
         SyncRequest::Receipts(first, count) => encode(&receipts(rpc, first, most(count))?),
         SyncRequest::State(request) => encode(
-            &serve_snapshot(chain, &request, StateSyncRequester::Other)
+            &serve_snapshot(chain, &request, StateSyncPriority::Other)
                 .map_err(RpcError::internal)?,
         ),
         SyncRequest::Genesis(offset) => {
@@ -168,7 +166,7 @@ fn announce(
         _ => Vec::new(),
     };
     Ok(Announcement {
-        genesis: chain.spec().chain.genesis,
+        genesis: chain.spec().chain.genesis_hash,
         height: head.height(),
         epoch: head.validators.epoch(),
         oldest: chain.oldest_block(),

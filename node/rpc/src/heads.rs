@@ -19,7 +19,7 @@ use super::{Rpc, error::RpcError, http::refuse};
 const WAIT: Duration = Duration::from_millis(500);
 
 pub(super) fn mark(rpc: &Rpc, head: &Head) -> HeadMark {
-    let genesis = rpc.chain().spec().chain.genesis;
+    let genesis = rpc.chain().spec().chain.genesis_hash;
     HeadMark::new(&genesis, head.validators.epoch(), head.height())
 }
 

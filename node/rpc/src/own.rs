@@ -33,7 +33,7 @@ pub(super) fn sha3(rpc: &RpcCall, params: &Params<'_>) -> Answer {
 
 /// `net_peerCount`.
 pub(super) fn peer_count(rpc: &RpcCall) -> Answer {
-    rpc.json(&U64::from(rpc.context.node.status().peers))
+    rpc.json(&U64::from(rpc.context.node.status().peer_count))
 }
 
 /// `eth_coinbase`: the account that receives the tips of blocks that this node builds.

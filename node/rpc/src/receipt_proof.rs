@@ -1,7 +1,7 @@
 //! `axolotl_getReceiptProof`: a page of the proof of a receipt.
 
 use alloy_primitives::B256;
-use axolotl_chain::receipt_proof::{ProofQuery, Unprovable, prove};
+use axolotl_chain::receipt_proof::{ProofQuery, ReceiptUnprovable, prove};
 use axolotl_common::Height;
 use axolotl_jsonrpc::reasons::BLOCK_NOT_HELD;
 use serde::Deserialize;
@@ -36,16 +36,16 @@ pub(super) fn page(rpc: &RpcCall, hash: &B256, options: Options) -> Answer {
         (Height(height), index),
         ProofQuery {
             trusted_block,
-            after,
-            below,
+            blocks_known_up_to: after,
+            headers_known_down_to: below,
         },
     ) {
         Ok(page) => rpc.json(&page),
         // With this reason a gateway asks another node.
-        Err(why @ (Unprovable::NotHeld(_) | Unprovable::NoGenesis)) => {
+        Err(why @ (ReceiptUnprovable::NotHeld(_) | ReceiptUnprovable::NoGenesis)) => {
             Err(RpcError::server(why.to_string()).because(BLOCK_NOT_HELD))
         }
-        Err(Unprovable::Storage(error)) => Err(unreadable(error)),
-        Err(Unprovable::Block(error)) => Err(RpcError::internal(error)),
+        Err(ReceiptUnprovable::Storage(error)) => Err(unreadable(error)),
+        Err(ReceiptUnprovable::Block(error)) => Err(RpcError::internal(error)),
     }
 }

@@ -5,7 +5,7 @@ use axolotl_common::{
     Epoch, EpochRecord, SignedRecord, ValidatorSet,
     membership::MAX_RECORD_BYTES,
     proposal::{appointment_approvers, approvers, describe},
-    registry_api::{PastChange, RecordReview},
+    registry_api::{PastEpochChange, RecordReview},
 };
 use axolotl_ledger::ChainSpec;
 use serde::Serialize;
@@ -19,7 +19,7 @@ const PAGE_RECORDS: usize = 64;
 #[derive(Serialize)]
 struct Entry {
     #[serde(flatten)]
-    change: PastChange,
+    change: PastEpochChange,
     /// In the first entry of a page: the record before it. No other call returns the validators of the genesis.
     #[serde(skip_serializing_if = "Option::is_none")]
     predecessor: Option<EpochRecord>,
@@ -46,7 +46,7 @@ pub(super) fn history(rpc: &RpcCall, mut after: Epoch) -> Answer {
     rpc.json(&page)
 }
 
-fn past(spec: &ChainSpec, change: EpochChange) -> PastChange {
+fn past(spec: &ChainSpec, change: EpochChange) -> PastEpochChange {
     let EpochChange {
         predecessor,
         signed,
@@ -66,12 +66,12 @@ fn past(spec: &ChainSpec, change: EpochChange) -> PastChange {
     {
         approved_by = appointment_approvers(chain, offline, &old, appointment);
     }
-    PastChange {
+    PastEpochChange {
         epoch: record.number,
         height,
         timestamp,
-        record: record.hash(chain),
-        change: describe(&old, record),
+        record_hash: record.hash(chain),
+        change_description: describe(&old, record),
         approved_by,
         signed,
     }
@@ -98,14 +98,15 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
             .as_of(head.height().next()),
     );
     // A change that has ended since the status was taken is left out.
-    status.changes.retain_mut(|change| {
+    status.pending_records.retain_mut(|change| {
         let signed = waiting.iter().find(|signed| {
-            signed.record.succeeds == in_force && signed.record.hash(&spec.chain) == change.record
+            signed.record.predecessor_hash == in_force
+                && signed.record.hash(&spec.chain) == change.record_hash
         });
         change.review = signed.map(|signed| {
             Box::new(RecordReview {
                 chain_id: spec.chain.id.0,
-                genesis_hash: spec.chain.genesis,
+                genesis_hash: spec.chain.genesis_hash,
                 signed: SignedRecord::clone(signed),
                 predecessor: predecessor.clone(),
                 params,

@@ -9,7 +9,7 @@ use std::{
 };
 
 use axolotl_chain::{Chain, SnapshotFileError};
-use axolotl_common::registry_api::SnapshotTicket;
+use axolotl_common::registry_api::SnapshotReadTicket;
 use axolotl_service::{duty_cycle::DutyCycle, http_server::Connection};
 use axum::{
     Extension,
@@ -42,7 +42,7 @@ pub(super) async fn stream(
 /// Writes a snapshot that includes the present head, so that it holds every transaction that this node has acknowledged.
 fn export(
     chain: &Chain,
-    ticket: &SnapshotTicket,
+    ticket: &SnapshotReadTicket,
     outlet: &Outlet,
 ) -> Result<(), SnapshotFileError> {
     let (head, deadline) = (chain.head().height(), Instant::now() + CHECKPOINT_TIMEOUT);
@@ -50,10 +50,10 @@ fn export(
         let paused = outlet.pause(CHECKPOINT_INTERVAL);
         paused.map_err(SnapshotFileError::Write)?;
     }
-    let cycle = DutyCycle::new(ticket.cpu_percent);
+    let cycle = DutyCycle::new(ticket.max_cpu_percent);
     let contents = chain
         .snapshots()
-        .stream(&mut Throttled { outlet, cycle }, ticket.blocks)?;
+        .stream(&mut Throttled { outlet, cycle }, ticket.includes_old_blocks)?;
     tracing::info!(height = %contents.height, "served a backup");
     Ok(())
 }

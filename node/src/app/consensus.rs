@@ -3,11 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, ensure};
-use axolotl_common::{KeyPair, Mandate};
+use axolotl_common::{AuthorityMandate, KeyPair};
 use axolotl_engine::{
-    engine::{Engine, EngineError, EngineParts, SharedStatusFacts, StatusFacts},
-    sync::{self, Applier, Sources, StateSyncTrust, StateSyncer, SyncHandle},
-    transactions::{self, Readmission, Transactions},
+    engine::{Engine, EngineError, EngineParts, PeerStatusData, SharedPeerStatusData},
+    sync::{self, BlockApplier, ChainDataSources, StateSyncTrust, StateSyncer, SyncHandle},
+    transactions::{self, JournalReadmission, TransactionGossip},
 };
 use axolotl_network::{Network, NetworkConfig};
 use tokio::sync::watch;
@@ -34,10 +34,10 @@ const REASON_WAIT: Duration = Duration::from_millis(500);
 pub(super) struct Consensus {
     pub(super) network: Network,
     pub(super) engine: Engine,
-    pub(super) transactions: Transactions,
+    pub(super) transactions: TransactionGossip,
     pub(super) sync: SyncHandle,
-    pub(super) applier: Arc<dyn Applier>,
-    pub(super) sources: Sources,
+    pub(super) applier: Arc<dyn BlockApplier>,
+    pub(super) sources: ChainDataSources,
     pub(super) trust: StateSyncTrust,
     pub(super) meters: Meters,
     engine_end: oneshot::Receiver<Result<(), EngineError>>,
@@ -56,8 +56,9 @@ impl Consensus {
     ) -> anyhow::Result<Self> {
         let Storage { data, chain, .. } = storage;
         let mut tasks = Tasks::default();
-        let book =
-            SharedStatusFacts::new(StatusFacts::at_startup(&recovered.previous, chain).into());
+        let book = SharedPeerStatusData::new(
+            PeerStatusData::at_startup(&recovered.previous, chain).into(),
+        );
         let mut metrics = prometheus_client::registry::Registry::default();
         let status = events::status_source(chain.clone(), Arc::clone(&book));
         let (key, (network, network_events, network_task)) = if listeners.follower.is_some() {
@@ -96,7 +97,7 @@ impl Consensus {
             status_facts: book,
             data_dir: Arc::clone(data),
             mandate: storage.authority.as_ref().map_or_else(
-                || watch::channel(Mandate::default()).1,
+                || watch::channel(AuthorityMandate::default()).1,
                 ObeyedAuthority::watch,
             ),
             metrics: meters.engine.clone(),
@@ -119,7 +120,7 @@ impl Consensus {
             mode: config.sync,
             trust: trust.clone(),
         };
-        let sources = Sources::new(network.clone());
+        let sources = ChainDataSources::new(network.clone());
         let synced = Arc::new(events::SyncedChain {
             chain: chain.clone(),
             engine: engine.clone(),
@@ -214,9 +215,9 @@ fn start_gossip(
     storage: &Storage,
     network: &Network,
     meters: &Meters,
-    readmission: Readmission,
+    readmission: JournalReadmission,
     tasks: &mut Tasks,
-) -> Transactions {
+) -> TransactionGossip {
     let (transactions, gossip) = transactions::new(
         storage.chain.clone(),
         storage.txpool.clone(),
@@ -241,7 +242,7 @@ fn start_gossip(
 }
 
 fn start_sync(
-    sources: Sources,
+    sources: ChainDataSources,
     synced: Arc<events::SyncedChain>,
     copier: StateSyncer,
     shutdown: CancellationToken,

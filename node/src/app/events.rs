@@ -5,9 +5,10 @@ use std::sync::Arc;
 use alloy_primitives::Bytes;
 use anyhow::bail;
 use axolotl_chain::{
-    Chain, ImportRejection, Lineage, RawBlock, StateSyncRequester, StorageError, TrustedBlock,
+    Chain, ImportRejection, RawBlock, StateSyncPriority, StorageError, TrustedBlock,
+    TrustedBlockDescendant,
 };
-use axolotl_common::{Hash, Height, recovery::SealNote};
+use axolotl_common::{Hash, Height, recovery::SignedSealNote};
 use axolotl_consensus::{AmnesiaAnswer, SignedVote};
 use axolotl_network::{Network, NetworkEvent, NetworkEvents, PeerStatus, StatusSource, SyncBlock};
 use axolotl_service::telemetry::LogThrottle;
@@ -16,15 +17,15 @@ use tokio::sync::{Semaphore, watch};
 
 use crate::{admin::Readiness, node::Node, release, ticks};
 use axolotl_engine::{
-    engine::{Engine, SharedStatusFacts},
-    sync::{Applier, ApplyError, BlockSource, SyncHandle, serve_snapshot},
-    transactions::{Transactions, pool_sync},
+    engine::{Engine, SharedPeerStatusData},
+    sync::{ApplyError, BlockApplier, BlockSource, SyncHandle, serve_snapshot},
+    transactions::{TransactionGossip, pool_sync},
 };
 
 /// The receivers of network events.
 pub(super) struct Dispatch {
     pub(super) engine: Engine,
-    pub(super) transactions: Transactions,
+    pub(super) transactions: TransactionGossip,
     pub(super) sync: SyncHandle,
     pub(super) network: Network,
     /// Bounds the answers to peers who want a block that is not final.
@@ -74,7 +75,7 @@ impl Dispatch {
                 let vote = status.highest_vote_of_you.as_ref();
                 let vote = vote.and_then(|bytes| SignedVote::try_from_slice(bytes).ok());
                 let seal = status.seal_of_you.as_ref();
-                let seal = seal.and_then(|bytes| SealNote::try_from_slice(bytes).ok());
+                let seal = seal.and_then(|bytes| SignedSealNote::try_from_slice(bytes).ok());
                 let testimony = AmnesiaAnswer {
                     from: peer,
                     highest_vote: vote,
@@ -137,7 +138,7 @@ pub(super) struct SyncedChain {
     pub(super) trusted: Option<TrustedBlock>,
 }
 
-impl Applier for SyncedChain {
+impl BlockApplier for SyncedChain {
     fn tip_height(&self) -> Height {
         self.chain.tip().height()
     }
@@ -146,7 +147,8 @@ impl Applier for SyncedChain {
         let contradicted = self.trusted.filter(|trusted| {
             let is_other = |block: &SyncBlock| {
                 block.height() == trusted.height
-                    && !Lineage::new(trusted.height, trusted.hash).ends_with(&block.block)
+                    && !TrustedBlockDescendant::new(trusted.height, trusted.hash)
+                        .ends_with(&block.block)
             };
             blocks.iter().any(is_other)
         });
@@ -168,7 +170,11 @@ fn for_peer(first: Height, read: Result<Vec<RawBlock>, StorageError>) -> Vec<Syn
         Vec::new()
     });
     let sent = |raw: RawBlock| SyncBlock {
-        records: raw.records.into_iter().map(Arc::unwrap_or_clone).collect(),
+        records: raw
+            .epoch_records
+            .into_iter()
+            .map(Arc::unwrap_or_clone)
+            .collect(),
         block: raw.block,
         proof: raw.proof,
     };
@@ -191,7 +197,7 @@ impl BlockSource for SyncedChain {
         })
     }
 
-    fn snapshot(&self, request: &[u8], requester: StateSyncRequester) -> Option<Bytes> {
+    fn snapshot(&self, request: &[u8], requester: StateSyncPriority) -> Option<Bytes> {
         serve_snapshot(&self.chain, request, requester)
     }
 }
@@ -265,7 +271,7 @@ async fn until_unready(node: &Node) {
 }
 
 /// Answers the status exchange from what is durable.
-pub(super) fn status_source(chain: Chain, book: SharedStatusFacts) -> StatusSource {
+pub(super) fn status_source(chain: Chain, book: SharedPeerStatusData) -> StatusSource {
     Arc::new(move |peer| {
         let head = chain.head();
         let facts = book.lock();
@@ -279,7 +285,7 @@ pub(super) fn status_source(chain: Chain, book: SharedStatusFacts) -> StatusSour
             unfit: facts.is_unfit || facts.is_hung,
             version: release::agent(),
             highest_vote_of_you: facts.highest_votes.get(peer).cloned(),
-            seal_of_you: facts.seals.get(peer).cloned(),
+            seal_of_you: facts.seal_notes.get(peer).cloned(),
         }
     })
 }

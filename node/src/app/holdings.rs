@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axolotl_chain::Holdings;
+use axolotl_chain::HeldBlocks;
 use axolotl_service::control_socket::HOLDINGS;
 use axum::{Json, Router, http::StatusCode, routing::get};
 use serde::Serialize;
@@ -12,7 +12,7 @@ use crate::node::Node;
 #[derive(Serialize)]
 struct Answer {
     #[serde(flatten)]
-    holdings: Holdings,
+    holdings: HeldBlocks,
     is_unfit: bool,
 }
 
@@ -26,8 +26,8 @@ pub(super) fn route(
             let read = tokio::task::spawn_blocking(move || {
                 let node = node?;
                 Some(Answer {
-                    holdings: Holdings::of(&node.chain).ok()?,
-                    is_unfit: node.status().unfit.is_some(),
+                    holdings: HeldBlocks::of(&node.chain).ok()?,
+                    is_unfit: node.status().unfit_reason.is_some(),
                 })
             });
             read.await

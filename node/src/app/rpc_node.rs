@@ -5,7 +5,7 @@ use std::{path::PathBuf, sync::Arc};
 use axolotl_common::{
     Appointment, Approval, Hash, Height, PublicKey, SignedRecord, registry_api::NodeSelfStatus,
 };
-use axolotl_engine::transactions::Transactions;
+use axolotl_engine::transactions::TransactionGossip;
 use axolotl_ledger::Tx;
 use axolotl_rpc::{NodeHandle, Upstream};
 
@@ -14,7 +14,7 @@ use crate::{follow::Forwarding, node::Node, registry_link::ObeyedAuthority};
 /// This node, as JSON-RPC uses it.
 pub(super) struct RpcNode {
     pub(super) node: Arc<Node>,
-    pub(super) transactions: Transactions,
+    pub(super) transactions: TransactionGossip,
     pub(super) authority: Option<ObeyedAuthority>,
     pub(super) serves_followers: bool,
 }

@@ -182,9 +182,14 @@ impl Services {
                 node: Arc::clone(&self.node),
                 transactions: consensus.transactions.clone(),
                 authority: storage.authority.clone(),
-                serves_followers: config
-                    .serves_followers
-                    .unwrap_or(storage.chain.spec().genesis.axolotl().development),
+                serves_followers: config.serves_followers.unwrap_or(
+                    storage
+                        .chain
+                        .spec()
+                        .genesis
+                        .axolotl()
+                        .has_development_defaults,
+                ),
             }),
             limits: config.rpc_limits.clone(),
             origins: config.rpc_origins.clone(),

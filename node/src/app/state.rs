@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use axolotl_chain::{Chain, GenesisState, StorageOptions, WarmUp};
+use axolotl_chain::{CacheWarmUp, Chain, GenesisState, StorageOptions};
 use axolotl_engine::sync::SyncMode;
 use axolotl_ledger::ChainSpec;
 use axolotl_storage::DataDir;
@@ -61,7 +61,7 @@ pub(super) async fn open_chain(
 ) -> anyhow::Result<Option<Chain>> {
     let (dir, spec, readiness) = (config.data_dir.clone(), Arc::clone(spec), readiness.clone());
     let genesis = GenesisState::File(data.genesis_path());
-    let is_development = spec.genesis.axolotl().development;
+    let is_development = spec.genesis.axolotl().has_development_defaults;
     let state_history = config.lookups.state_history(is_development);
     let address_index = config.lookups.address_index(is_development);
     tracing::info!(?state_history, address_index, "opening the chain");
@@ -114,7 +114,7 @@ pub(super) async fn build_missing(
             "no peer serves its state; rebuilding it from the genesis and this node's blocks"
         );
         if let Some(registry) = registry.as_ref().filter(|_| !data.genesis_path().exists()) {
-            download(registry, &data, node.chain.spec().chain.genesis).await?;
+            download(registry, &data, node.chain.spec().chain.genesis_hash).await?;
         }
         let (engine, genesis) = (node.engine.clone(), data.genesis_path());
         tokio::task::spawn_blocking(move || engine.build_state(genesis)).await?;
@@ -133,7 +133,7 @@ pub(super) async fn warm_up(node: Arc<Node>) -> anyhow::Result<()> {
             else => return future::pending().await,
         }
     }
-    let mut warm_up = WarmUp::new(node.chain.clone());
+    let mut warm_up = CacheWarmUp::new(node.chain.clone());
     loop {
         let step = tokio::task::spawn_blocking(move || (warm_up.step(), warm_up));
         let (is_left, back) = step.await?;

@@ -7,8 +7,8 @@ use axolotl_chain::Chain;
 use axolotl_common::NodeId;
 
 use axolotl_engine::{
-    engine::{PreviousRun, repair_from_log},
-    transactions::Readmission,
+    engine::{PreviousRunState, repair_from_log},
+    transactions::JournalReadmission,
 };
 use axolotl_ledger::ChainSpec;
 use axolotl_storage::{ConsensusLog, DataDir};
@@ -38,8 +38,8 @@ pub(super) struct Storage {
 /// What consensus takes over from the previous run.
 pub(super) struct Recovered {
     pub(super) log: ConsensusLog,
-    pub(super) previous: PreviousRun,
-    pub(super) readmission: Readmission,
+    pub(super) previous: PreviousRunState,
+    pub(super) readmission: JournalReadmission,
 }
 
 impl Storage {
@@ -75,7 +75,7 @@ impl Storage {
         for stretch in &report.damage {
             tracing::warn!(path = %stretch.path.display(), position = stretch.position, bytes = stretch.bytes, "the consensus log has unreadable records; check the disk");
         }
-        let previous = PreviousRun::read(data, &log, &chain)?;
+        let previous = PreviousRunState::read(data, &log, &chain)?;
         if let Some(reason) = &previous.volume_unfitness {
             tracing::error!(%reason, code = reason.code(), "this node follows the chain without voting, and must be replaced; keep its data until the chain runs without it");
         }
@@ -126,7 +126,7 @@ async fn open_pool(
     config: &Config,
     data: &DataDir,
     chain: &Chain,
-) -> anyhow::Result<(TxPool, Readmission)> {
+) -> anyhow::Result<(TxPool, JournalReadmission)> {
     let (max_count, growth_bytes) = match config.mempool_max_transactions {
         Some(count) => (count, 0),
         None => (
@@ -144,7 +144,7 @@ async fn open_pool(
     let opened = tokio::task::spawn_blocking(move || {
         let spec = Arc::clone(chain.spec());
         let (txpool, recovered) = TxPool::open(spec, limits, &path, JournalOptions::default());
-        let readmission = Readmission::begin(&chain, &txpool, recovered);
+        let readmission = JournalReadmission::begin(&chain, &txpool, recovered);
         (txpool, readmission)
     });
     opened.await.context("the pool cannot be opened")

@@ -5,7 +5,7 @@ use std::time::Duration;
 use alloy_primitives::Bytes;
 use axolotl_chain::{Chain, UnverifiedBlock};
 use axolotl_common::Height;
-use axolotl_engine::sync::{SourceFuture, Sources, add_failures, retry_while_declined};
+use axolotl_engine::sync::{ChainDataSources, SourceFuture, add_failures, retry_while_declined};
 use axolotl_ledger::failures::MAX_REVERT_BYTES;
 use axolotl_network::{SyncBlock, limits::REQUESTS_PER_S};
 use axolotl_storage::block_log::{failed_count, raw_transactions};
@@ -33,7 +33,7 @@ async fn ask<'a, T>(request: impl Fn() -> SourceFuture<'a, T>) -> Result<T, Miss
 /// Returns the blocks of a chunk, with their receipts and revert reasons.
 pub(super) async fn chunk(
     chain: &Chain,
-    sources: &Sources,
+    sources: &ChainDataSources,
     chunk: &Chunk,
 ) -> Result<Vec<UnverifiedBlock>, Miss> {
     let (source, count) = (&chunk.source, chunk.count());
@@ -80,7 +80,7 @@ pub(super) async fn chunk(
         block: block.block,
         proof: block.proof,
         receipts,
-        failures: None,
+        revert_reasons: None,
     };
     let mut blocks: Vec<UnverifiedBlock> = blocks.into_iter().zip(receipts).map(whole).collect();
     let added = add_failures(chain, sources, source, &mut blocks).await;

@@ -10,7 +10,7 @@ use std::{
 
 use axolotl_chain::UnverifiedBlock;
 use axolotl_common::Height;
-use axolotl_engine::sync::{Source, SourceOffer};
+use axolotl_engine::sync::{ChainDataSource, SourceWithBlocks};
 
 /// Sources that are asked at a time.
 const SOURCES: usize = 3;
@@ -38,7 +38,7 @@ pub(super) enum Load {
 
 /// Blocks to fetch from one source.
 pub(super) struct Chunk {
-    pub(super) source: Arc<dyn Source>,
+    pub(super) source: Arc<dyn ChainDataSource>,
     pub(super) heights: RangeInclusive<u64>,
     /// Whether a block without its receipts fails the chunk.
     pub(super) needs_receipts: bool,
@@ -133,7 +133,7 @@ impl Planner {
     pub(super) fn plan(
         &mut self,
         wanted: RangeInclusive<u64>,
-        offers: &[SourceOffer],
+        offers: &[SourceWithBlocks],
         load: Load,
         now: Instant,
     ) -> Vec<Chunk> {
@@ -153,12 +153,12 @@ impl Planner {
     fn chunks(
         &self,
         wanted: &RangeInclusive<u64>,
-        offers: &[SourceOffer],
+        offers: &[SourceWithBlocks],
         load: Load,
         needs_receipts: bool,
         now: Instant,
     ) -> Vec<Chunk> {
-        let chunk_of = |offer: &SourceOffer, last: u64| {
+        let chunk_of = |offer: &SourceWithBlocks, last: u64| {
             let record = self.records.get(&offer.source.to_string());
             // A gap in a lower chunk would replace the record of the one that holds up the backfill.
             if last < *wanted.end() && record.is_some_and(|record| now < record.until) {

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use axolotl_chain::Chain;
 use axolotl_common::{
     Height,
-    registry_api::{CatchUp, Halt},
+    registry_api::{CatchUpProgress, ChainHalt},
 };
 use axolotl_rpc::followers::protocol::MAX_NEW_BLOCKS;
 
@@ -19,8 +19,8 @@ const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
 pub(crate) fn readiness(
     follower: &Follower,
     chain: &Chain,
-    step: Option<CatchUp>,
-    halt: Option<&Halt>,
+    step: Option<CatchUpProgress>,
+    halt: Option<&ChainHalt>,
 ) -> Readiness {
     obstacle(follower, chain, step, halt).map_or(Readiness::Ready, Readiness::Starting)
 }
@@ -28,8 +28,8 @@ pub(crate) fn readiness(
 fn obstacle(
     follower: &Follower,
     chain: &Chain,
-    step: Option<CatchUp>,
-    halt: Option<&Halt>,
+    step: Option<CatchUpProgress>,
+    halt: Option<&ChainHalt>,
 ) -> Option<Starting> {
     let height = chain.head().height();
     if let Some(signed) = follower.abandonment.record() {
@@ -64,7 +64,7 @@ fn obstacle(
     };
     if chain.lacks_state() || height < trusted || announced.0.saturating_sub(height.0) > lag {
         return Some(match step {
-            Some(step @ CatchUp::State { .. }) => Starting::CopyingState { step },
+            Some(step @ CatchUpProgress::State { .. }) => Starting::CopyingState { step },
             _ => Starting::FetchingBlocks {
                 height,
                 target: announced.max(trusted),
@@ -77,7 +77,7 @@ fn obstacle(
 
 /// Returns the age of the head if even an idle chain would have a newer one. Its timestamp counts too, or an upstream could
 /// feed old blocks one by one.
-fn staleness(chain: &Chain, halt: Option<&Halt>) -> Option<Duration> {
+fn staleness(chain: &Chain, halt: Option<&ChainHalt>) -> Option<Duration> {
     let head = chain.head();
     let idle_ms = chain.params_above(&head).empty_block_interval_ms;
     let limit = chain
@@ -91,5 +91,5 @@ fn staleness(chain: &Chain, halt: Option<&Halt>) -> Option<Duration> {
     let waited = halt.filter(|halt| halt.height == head.height());
     (age >= limit + CLOCK_TOLERANCE)
         .then_some(age)
-        .or(waited.map(|halt| Duration::from_secs(halt.seconds)))
+        .or(waited.map(|halt| Duration::from_secs(halt.seconds_without_block)))
 }

@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc};
 use alloy_primitives::Bytes;
 use axolotl_chain::{ServedBlock, SnapshotRequest};
 use axolotl_common::{Height, PublicKey};
-use axolotl_engine::sync::{Source, SourceError, SourceFuture};
+use axolotl_engine::sync::{ChainDataSource, SourceError, SourceFuture};
 use axolotl_jsonrpc::reasons::BLOCK_NOT_HELD;
 use axolotl_network::{Fault, RequestError, SyncBlock, limits::SYNC_TIMEOUT};
 use axolotl_rpc::{ErrorKind, followers::protocol::SyncRequest};
@@ -29,7 +29,7 @@ pub(super) struct UpstreamSource {
 
 pub(super) fn sync_block(served: ServedBlock) -> SyncBlock {
     SyncBlock {
-        records: served.records,
+        records: served.epoch_records,
         block: served.block.into(),
         proof: served.proof,
     }
@@ -119,7 +119,7 @@ impl fmt::Display for UpstreamSource {
     }
 }
 
-impl Source for UpstreamSource {
+impl ChainDataSource for UpstreamSource {
     fn peer(&self) -> Option<PublicKey> {
         Some(self.endpoint().key())
     }

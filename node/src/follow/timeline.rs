@@ -12,8 +12,9 @@ use axolotl_chain::Chain;
 use axolotl_common::{
     Hash, SignedRecord,
     recovery::{
-        BlockFault, CheckDraft, ExecuteAdopted, ExecutedAdoptedBlock, InvalidRecord,
-        RecordRejection, RecordValidationError, RestartFault, validate_record,
+        AdoptedBlockExecution, AdoptedBlockFault, ChainRestartFault, DraftSignatureChecks,
+        ExecutedAdoptedBlock, InvalidRecord, RecordRejection, RecordValidationError,
+        validate_record,
     },
 };
 use axolotl_storage::DataDir;
@@ -66,7 +67,7 @@ impl Abandonment {
                     &self.proven
                 }
                 Some(RecordValidationError::Rejected(RecordRejection::Invalid(why)))
-                    if why == InvalidRecord::from(RestartFault::ChainHasContinued) =>
+                    if why == InvalidRecord::from(ChainRestartFault::ChainHasContinued) =>
                 {
                     &self.alleged
                 }
@@ -85,20 +86,20 @@ impl Abandonment {
 /// The ledger for a record that comes without a block, and so has none to execute.
 struct WithoutBlocks;
 
-impl CheckDraft for WithoutBlocks {}
+impl DraftSignatureChecks for WithoutBlocks {}
 
-impl ExecuteAdopted for WithoutBlocks {
+impl AdoptedBlockExecution for WithoutBlocks {
     type Executed = ();
     type Error = Infallible;
 
-    fn hash(&self, block: &[u8]) -> Result<Hash, BlockFault> {
-        Err(BlockFault::Size(block.len()))
+    fn hash(&self, block: &[u8]) -> Result<Hash, AdoptedBlockFault> {
+        Err(AdoptedBlockFault::Size(block.len()))
     }
 
     fn execute(
         &self,
         block: &[u8],
     ) -> Result<ExecutedAdoptedBlock<()>, RecordValidationError<Infallible>> {
-        Err(BlockFault::Size(block.len()).into())
+        Err(AdoptedBlockFault::Size(block.len()).into())
     }
 }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use axolotl_chain::Chain;
-use axolotl_engine::sync::{Applier, Sources, SyncHandle, UpstreamOffer};
+use axolotl_engine::sync::{BlockApplier, ChainDataSources, SyncHandle, UpstreamOffer};
 use axolotl_rpc::followers::protocol::{
     Announcement, MAX_NEW_BLOCKS, MAX_TIMELINE_RECORDS, SyncRequest,
 };
@@ -32,8 +32,8 @@ pub(crate) struct Parts {
     pub(crate) chain: Chain,
     pub(crate) data: Arc<DataDir>,
     pub(crate) sync: SyncHandle,
-    pub(crate) sources: Sources,
-    pub(crate) applier: Arc<dyn Applier>,
+    pub(crate) sources: ChainDataSources,
+    pub(crate) applier: Arc<dyn BlockApplier>,
 }
 
 /// Runs until the node ends.
@@ -182,7 +182,7 @@ impl Watch<'_> {
         } else {
             0
         };
-        if announced.genesis != chain.spec().chain.genesis {
+        if announced.genesis != chain.spec().chain.genesis_hash {
             Err(Trouble::OtherChain(announced.genesis))
         } else if announced.blocks.len() > most_blocks
             || announced.timeline.len() > MAX_TIMELINE_RECORDS

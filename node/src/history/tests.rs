@@ -21,7 +21,7 @@ fn a_promise_outlives_restarts_other_settings_and_damage() {
         let history = open(dir.path(), retention);
         assert_eq!(history.retention(), Retention::All);
         assert_eq!(history.floor(Origin::ZERO, HEAD), Height(1));
-        assert!(history.report(false).unwrap().full_copy);
+        assert!(history.report(false).unwrap().keeps_every_block);
     }
 
     let record = dir.path().join("records").join(FULL_COPY_RECORD);

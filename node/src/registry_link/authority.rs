@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use axolotl_chain::Head;
 use axolotl_common::{
-    Appointment, Authorities, Authority, ChainRef, Mandate, PublicKey,
+    Appointment, Authority, AuthorityMandate, ChainRef, GenesisAuthorities, PublicKey,
     genesis::GenesisDocument,
     membership::follow_owners,
     registry_api::{
-        Directive, Problem, RefusalProof, RegisterRequest, SignedDirective, hold_sign_bytes,
+        Directive, Problem, RegisterRequest, SignedDirective, SignedStopOrHoldOrder,
+        hold_sign_bytes,
     },
 };
 use tokio::sync::watch;
@@ -20,9 +21,9 @@ use super::CallError;
 #[derive(Clone, Debug)]
 pub struct ObeyedAuthority {
     chain: ChainRef,
-    authorities: Authorities,
+    authorities: GenesisAuthorities,
     /// Of the directives.
-    mandate: watch::Sender<Mandate>,
+    mandate: watch::Sender<AuthorityMandate>,
     /// Of the records: a node that missed the directives, or joined later, meets the authority there. The chain keeps it
     /// durably.
     heads: Option<watch::Receiver<Arc<Head>>>,
@@ -30,14 +31,18 @@ pub struct ObeyedAuthority {
 
 impl ObeyedAuthority {
     /// Returns the authority of a chain for a node that has accepted this mandate; `None` when the genesis names none.
-    pub fn of(genesis: &GenesisDocument, mandate: Mandate) -> Option<Self> {
+    pub fn of(genesis: &GenesisDocument, mandate: AuthorityMandate) -> Option<Self> {
         let authorities = genesis.axolotl().authorities();
         Self::new(genesis.chain(), authorities, mandate)
     }
 
     /// See [`Self::of`].
-    pub fn new(chain: ChainRef, authorities: Authorities, mandate: Mandate) -> Option<Self> {
-        authorities.genesis_key?;
+    pub fn new(
+        chain: ChainRef,
+        authorities: GenesisAuthorities,
+        mandate: AuthorityMandate,
+    ) -> Option<Self> {
+        authorities.first_authority_key?;
         Some(Self {
             chain,
             authorities,
@@ -64,7 +69,7 @@ impl ObeyedAuthority {
     /// Returns the lowest generation that this node obeys.
     pub fn generation(&self) -> u64 {
         let mandate = *self.mandate.borrow();
-        self.head().map_or(mandate.generation, |head| {
+        self.head().map_or(mandate.authority_generation, |head| {
             let certified = head
                 .certificate
                 .as_ref()
@@ -76,12 +81,12 @@ impl ObeyedAuthority {
     }
 
     /// Returns the mandate of the directives as it changes.
-    pub fn watch(&self) -> watch::Receiver<Mandate> {
+    pub fn watch(&self) -> watch::Receiver<AuthorityMandate> {
         self.mandate.subscribe()
     }
 
     /// Obeys no authority of a lower generation while this mandate holds. It must be durable before.
-    pub fn accept(&self, mandate: Mandate) {
+    pub fn accept(&self, mandate: AuthorityMandate) {
         self.mandate.send_replace(mandate);
     }
 
@@ -95,7 +100,7 @@ impl ObeyedAuthority {
     pub(super) fn mandated(
         &self,
         appointment: Option<&Appointment>,
-    ) -> Option<(Authority, Mandate)> {
+    ) -> Option<(Authority, AuthorityMandate)> {
         if appointment.is_some_and(Appointment::is_padded) {
             return None;
         }
@@ -104,11 +109,13 @@ impl ObeyedAuthority {
         let authority = self
             .authorities
             .appointed_authority(&self.chain, owners, appointment)?;
-        let permanent = Mandate {
-            generation: authority.generation,
+        let permanent = AuthorityMandate {
+            authority_generation: authority.generation,
             unanchored: None,
         };
-        let mandate = head.map_or(permanent, |head| Mandate::of(authority, &head.validators));
+        let mandate = head.map_or(permanent, |head| {
+            AuthorityMandate::of(authority, &head.validators)
+        });
         (authority.generation >= self.generation()).then_some((authority, mandate))
     }
 
@@ -126,7 +133,7 @@ impl ObeyedAuthority {
             &self.chain,
             &self.authorities,
             &head.validators,
-            &directive.owner_changes,
+            &directive.owner_change_records,
         )
         .into_iter();
         let authority = owners.find_map(|owners| {
@@ -163,7 +170,7 @@ impl ObeyedAuthority {
         &self,
         caller: PublicKey,
         request: &RegisterRequest,
-        hold: &RefusalProof,
+        hold: &SignedStopOrHoldOrder,
     ) -> bool {
         let notice = hold_sign_bytes(self.chain.id.0, &caller, &request.process);
         self.appointed(hold.appointment.as_deref())

@@ -11,7 +11,7 @@
 use std::{io, time::Duration};
 
 use axolotl_common::{
-    Mandate, PublicKey, json,
+    AuthorityMandate, PublicKey, json,
     recovery::MAX_COUNTER_STEP,
     registry_api::{MAX_OWNER_CHANGES_BYTES, MAX_PEERS_DIRECTIVE_BYTES, SignedDirective},
 };
@@ -90,7 +90,7 @@ pub struct LastDirective {
     /// Its number.
     pub number: u64,
     /// The authority that signed it: no lower generation is obeyed any more.
-    pub mandate: Mandate,
+    pub mandate: AuthorityMandate,
 }
 
 /// The node's data for checking a directive.
@@ -111,7 +111,7 @@ impl DirectiveContext {
     /// When the directive must not be executed.
     pub fn check(&self, directive: &SignedDirective) -> Result<LastDirective, DirectiveFault> {
         let mandate = self.check_origin(directive)?;
-        let (got, last) = (directive.number, self.last);
+        let (got, last) = (directive.sequence_number, self.last);
         if got <= last {
             return Err(DirectiveFault::Number { got, last });
         }
@@ -129,7 +129,10 @@ impl DirectiveContext {
     ///
     /// # Errors
     /// When it did not.
-    pub fn check_origin(&self, directive: &SignedDirective) -> Result<Mandate, DirectiveFault> {
+    pub fn check_origin(
+        &self,
+        directive: &SignedDirective,
+    ) -> Result<AuthorityMandate, DirectiveFault> {
         if directive.to != self.key {
             return Err(DirectiveFault::Addressee(directive.to));
         }
@@ -297,19 +300,19 @@ fn judge(
 mod tests {
     use super::*;
     use axolotl_common::{
-        Appointment, Approval, Authorities, ChainId, ChainRef, Hash, KeyPair, OfflineKeys,
+        Appointment, Approval, ChainId, ChainRef, GenesisAuthorities, Hash, KeyPair, OfflineKeys,
         registry_api::{Directive, StopReason},
     };
 
     const CHAIN: ChainRef = ChainRef {
         id: ChainId(7),
-        genesis: Hash([7; 32]),
+        genesis_hash: Hash([7; 32]),
     };
 
     fn context(key: PublicKey, last: u64, generation: u64) -> DirectiveContext {
         let public = |seed: u8| KeyPair::from_seed(&[seed; 32]).public();
-        let authorities = Authorities {
-            genesis_key: Some(public(1)),
+        let authorities = GenesisAuthorities {
+            first_authority_key: Some(public(1)),
             offline_keys: Some(OfflineKeys {
                 keys: [91, 92, 93].map(public).into(),
                 threshold: 2,
@@ -318,8 +321,8 @@ mod tests {
         let authority = ObeyedAuthority::new(
             CHAIN,
             authorities,
-            Mandate {
-                generation,
+            AuthorityMandate {
+                authority_generation: generation,
                 unanchored: None,
             },
         )
@@ -365,7 +368,10 @@ mod tests {
         assert_eq!(check(chain), Err(DirectiveFault::Chain(8)));
         let forged = SignedDirective::new(&KeyPair::from_seed(&[9; 32]), 7, me, 11, stop());
         assert_eq!(check(forged), Err(DirectiveFault::Signature));
-        let renumbered = SignedDirective { number: 12, ..good };
+        let renumbered = SignedDirective {
+            sequence_number: 12,
+            ..good
+        };
         assert_eq!(check(renumbered), Err(DirectiveFault::Signature));
     }
 
@@ -409,7 +415,7 @@ mod tests {
         for (generation, key, appointment, expected) in table {
             let context = context(me, 0, generation);
             let checked = context.check(&directive(key, appointment.clone()));
-            let obeyed = checked.map(|last| last.mandate.generation);
+            let obeyed = checked.map(|last| last.mandate.authority_generation);
             assert_eq!(obeyed, expected, "{generation}, {appointment:?}");
         }
     }

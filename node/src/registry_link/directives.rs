@@ -61,7 +61,7 @@ impl Servant {
         mut orders: mpsc::Receiver<SignedDirective>,
     ) -> anyhow::Result<()> {
         while let Some(signed) = orders.recv().await {
-            let number = signed.number;
+            let number = signed.sequence_number;
             // A record of another authority may have become final while the directive waited.
             let appointment = signed.appointment.as_deref();
             if self.authority.appointed(appointment).is_none()
@@ -105,7 +105,7 @@ impl Servant {
             let stop = reason.filter(|_| outcome.is_ok());
             let answer = ControlAnswer {
                 node_id: self.node.label(),
-                number,
+                directive_number: number,
                 refusal: outcome.err().map(|why| why.notice()),
                 recovery,
             };
@@ -133,13 +133,16 @@ impl Servant {
             Directive::Peers { .. } | Directive::Bar { .. } => {}
             Directive::Probe => self.prompt.notify_one(),
             Directive::KeepHistory => self.node.history.request(HistoryRequest::Keep),
-            Directive::Prune { below, copies } => {
+            Directive::Prune {
+                below,
+                full_copy_holders: copies,
+            } => {
                 let request = HistoryRequest::Prune { below, copies };
                 self.node.history.request(request);
             }
             Directive::Successor { epoch } => {
                 let answer = RecoveryAnswer {
-                    successor: self.successor(epoch).await.map(Box::new),
+                    successor_record: self.successor(epoch).await.map(Box::new),
                     ..RecoveryAnswer::default()
                 };
                 return (Ok(()), Some(Box::new(answer)));
@@ -232,13 +235,13 @@ mod tests {
         let authority = KeyPair::from_seed(&[9; 32]);
         let chain = ChainRef {
             id: ChainId(1),
-            genesis: Hash([1; 32]),
+            genesis_hash: Hash([1; 32]),
         };
         let directive = |kind| {
             let record = EpochRecord {
                 number: Epoch(5),
                 kind,
-                succeeds: Hash([2; 32]),
+                predecessor_hash: Hash([2; 32]),
                 members: Vec::new(),
                 base_height: Height(7),
                 expiry_height: None,
@@ -264,7 +267,7 @@ mod tests {
     fn a_refused_registry_may_only_introduce_itself_again() {
         let why = DirectiveError::BadSignature;
         let meet = Directive::Meet {
-            starts: Vec::new(),
+            registry_start_history: Vec::new(),
             take_over: true,
         };
         let stop = Directive::Stop {

@@ -7,8 +7,8 @@ use axolotl_common::{
     Epoch, FrontierProofs, NodeId,
     genesis::GenesisDocument,
     registry_api::{
-        FrontierRequest, FrontierResponse, HealthResponse, Heartbeat, RefusalProof,
-        RegisterRequest, RegisterResponse,
+        FrontierRequest, FrontierResponse, HealthResponse, Heartbeat, RegisterRequest,
+        RegisterResponse, SignedStopOrHoldOrder,
     },
 };
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
@@ -199,14 +199,15 @@ pub async fn register_until_alone(
     let mut refusal = None::<CallError>;
     let mut clearance = Clearance::default();
 
-    let clearance_of = |proofs: FrontierProofs, certificate, hold: Option<Box<RefusalProof>>| {
-        let is_held = is_validator
-            && hold.is_some_and(|hold| authority.holds(client.public_key(), request, &hold));
-        Clearance {
-            proofs: proofs.with_highest(certificate),
-            is_held,
-        }
-    };
+    let clearance_of =
+        |proofs: FrontierProofs, certificate, hold: Option<Box<SignedStopOrHoldOrder>>| {
+            let is_held = is_validator
+                && hold.is_some_and(|hold| authority.holds(client.public_key(), request, &hold));
+            Clearance {
+                proofs: proofs.with_highest(certificate),
+                is_held,
+            }
+        };
 
     loop {
         let Some(answer) = shutdown.run_until_cancelled(client.register(request)).await else {
@@ -216,8 +217,12 @@ pub async fn register_until_alone(
         match answer {
             Ok(response) => {
                 refusal = None;
-                clearance = clearance_of(response.proofs, response.certificate, response.hold);
-                if response.reads_archive {
+                clearance = clearance_of(
+                    response.proofs,
+                    response.certificate,
+                    response.order_not_to_vote,
+                );
+                if response.is_registry_reading_archive {
                     limit = ARCHIVE_TIMEOUT;
                 }
             }
@@ -234,8 +239,12 @@ pub async fn register_until_alone(
                 };
                 let asking = client.frontier_after(&error, question);
                 if let Some(Some(frontier)) = shutdown.run_until_cancelled(asking).await {
-                    clearance = clearance_of(frontier.proofs, frontier.certificate, frontier.hold);
-                    if frontier.reads_archive {
+                    clearance = clearance_of(
+                        frontier.proofs,
+                        frontier.certificate,
+                        frontier.order_not_to_vote,
+                    );
+                    if frontier.is_registry_reading_archive {
                         limit = ARCHIVE_TIMEOUT;
                     }
                 }

@@ -3,22 +3,22 @@
 use std::{fmt, sync::Arc};
 
 use alloy_primitives::Bytes;
-use axolotl_chain::{ServedBlock, SnapshotAnswer, SnapshotRequest, stored::StoredRequest};
+use axolotl_chain::{ServedBlock, SnapshotAnswer, SnapshotRequest, stored::StoredHistoryRequest};
 use axolotl_common::{Height, NodeId, ProcessId, registry_api::HistoryOffer};
-use axolotl_engine::sync::{Source, SourceError, SourceFuture, SourceOffer};
+use axolotl_engine::sync::{ChainDataSource, SourceError, SourceFuture, SourceWithBlocks};
 use axolotl_network::SyncBlock;
 use borsh::BorshDeserialize;
 
 use super::{CallError, RegistryClient};
 
 /// Returns the readers that a heartbeat's answer names, as sources.
-pub(super) fn offers(client: &RegistryClient, readers: Vec<HistoryOffer>) -> Vec<SourceOffer> {
+pub(super) fn offers(client: &RegistryClient, readers: Vec<HistoryOffer>) -> Vec<SourceWithBlocks> {
     let offer = |offer: HistoryOffer| {
-        Some(SourceOffer {
-            held_blocks: offer.holds?,
+        Some(SourceWithBlocks {
+            held_blocks: offer.offered_blocks?,
             source: Arc::new(HistoryReaderLink {
                 client: client.clone(),
-                id: offer.reader,
+                id: offer.reader_process,
                 node: offer.node,
             }),
         })
@@ -50,7 +50,10 @@ fn decode<T: BorshDeserialize>(bytes: &[u8]) -> Result<T, SourceError> {
 }
 
 impl HistoryReaderLink {
-    async fn ask<T: BorshDeserialize>(&self, request: StoredRequest) -> Result<T, SourceError> {
+    async fn ask<T: BorshDeserialize>(
+        &self,
+        request: StoredHistoryRequest,
+    ) -> Result<T, SourceError> {
         let request = borsh::to_vec(&request).expect("writing to a Vec does not fail");
         decode(
             &self
@@ -62,12 +65,13 @@ impl HistoryReaderLink {
     }
 }
 
-impl Source for HistoryReaderLink {
+impl ChainDataSource for HistoryReaderLink {
     fn blocks(&self, first: Height, count: u32) -> SourceFuture<'_, Vec<SyncBlock>> {
         Box::pin(async move {
-            let blocks: Vec<ServedBlock> = self.ask(StoredRequest::Blocks(first, count)).await?;
+            let blocks: Vec<ServedBlock> =
+                self.ask(StoredHistoryRequest::Blocks(first, count)).await?;
             let sent = |served: ServedBlock| SyncBlock {
-                records: served.records,
+                records: served.epoch_records,
                 block: served.block.into(),
                 proof: served.proof,
             };
@@ -77,7 +81,9 @@ impl Source for HistoryReaderLink {
 
     fn receipts(&self, first: Height, count: u32) -> SourceFuture<'_, Vec<Bytes>> {
         Box::pin(async move {
-            let receipts: Vec<Vec<u8>> = self.ask(StoredRequest::Receipts(first, count)).await?;
+            let receipts: Vec<Vec<u8>> = self
+                .ask(StoredHistoryRequest::Receipts(first, count))
+                .await?;
             Ok(receipts
                 .into_iter()
                 .take(count as usize)
@@ -88,7 +94,7 @@ impl Source for HistoryReaderLink {
 
     fn state(&self, request: Bytes) -> SourceFuture<'_, Option<Bytes>> {
         Box::pin(async move {
-            let request = StoredRequest::State(decode::<SnapshotRequest>(&request)?);
+            let request = StoredHistoryRequest::State(decode::<SnapshotRequest>(&request)?);
             let answer: Option<SnapshotAnswer> = self.ask(request).await?;
             let encode = |answer| borsh::to_vec(&answer).expect("writing to a Vec does not fail");
             Ok(answer.map(encode).map(Bytes::from))

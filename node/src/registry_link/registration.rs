@@ -74,7 +74,7 @@ impl RegistryLink {
     ) -> RegisterRequest {
         RegisterRequest {
             node_id,
-            is_leader: self.is_leader,
+            wants_first_seat: self.is_leader,
             role: self.role,
             volume_id: self.me.volume_id,
             incarnation: self.me.incarnation,

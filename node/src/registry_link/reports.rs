@@ -8,7 +8,7 @@ use std::{
 use anyhow::Context;
 use axolotl_common::{
     CommitCertificate, Epoch, FrontierProofs, Hash, Height, PublicKey,
-    registry_api::{ConsensusFailure, DiscoverResponse, Heartbeat, PeerEntry, StateReport},
+    registry_api::{ConsensusFailure, DiscoverResponse, Heartbeat, PeerEntry, StateHistoryReport},
 };
 
 use axolotl_storage::DataDir;
@@ -168,7 +168,12 @@ fn is_behind(node: &Node, syncing: bool, height: Height) -> bool {
 fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heartbeat {
     let (status, head) = (node.status(), node.chain.head());
     let engine = node.engine.status();
-    let evidence = engine.borrow().evidence.values().cloned().collect();
+    let evidence = engine
+        .borrow()
+        .equivocation_evidence
+        .values()
+        .cloned()
+        .collect();
     let past_halt = node.progress.borrow().past_halt.clone();
     let expiry = node.certificate.due(SystemTime::now());
     let pool = node.txpool.stats();
@@ -181,43 +186,44 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
         proposal: node.proposal().map(Box::new),
         base_fee: head.header.base_fee_per_gas,
         certificate: head.certificate.clone().map(Box::new),
-        timestamp: Some(head.header.timestamp),
+        head_timestamp: Some(head.header.timestamp),
         damage: node.damage(),
-        epoch_ends,
-        past_halt,
+        epoch_end_certificates: epoch_ends,
+        recently_ended_halt: past_halt,
         tls_expiry: expiry
             .and_then(|end| Some(end.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs())),
-        pool_epoch: Some(pool_epoch),
-        state: Some(StateReport {
-            oldest: status.oldest_state,
-            first: node.chain.first_state(),
+        txpool_synced_epoch: Some(pool_epoch),
+        state: Some(StateHistoryReport {
+            oldest_readable_state: status.oldest_state,
+            initial_state_height: node.chain.first_state(),
         }),
         node_id: node.label(),
         incarnation: node.incarnation,
-        seq,
+        sequence_number: seq,
         height: status.height,
-        oldest: node.chain.oldest_block(),
-        floor: Some(node.floor()),
+        oldest_block: node.chain.oldest_block(),
+        configured_oldest_block: Some(node.floor()),
         // Read after `oldest`: backfill marks blocks before it counts them as held.
-        gaps: node.gaps(),
+        damaged_block_ranges: node.gaps(),
         epoch: head.validators.epoch(),
-        record: Some(head.validators.record_hash()),
+        epoch_record_hash: Some(head.validators.record_hash()),
         leader: status.leader,
         tx_pool_size: pool.count,
         tx_pool_queued: pool.count - pool.executable,
         data_lost: node.data.has_vanished(),
-        archive: node.keeps_all_state && status.origin.is_history_complete(status.oldest_state),
+        is_archive_node: node.keeps_all_state
+            && status.origin.is_history_complete(status.oldest_state),
         history,
-        peers: status.peers,
-        reachable: status.reachable,
+        peer_count: status.peer_count,
+        reachable_peers: status.reachable_peers,
         syncing: is_behind(node, status.syncing, status.height),
         catching_up: node.catching_up(),
         resources: node.resources.read(),
         last_commit_age_ms: status.last_commit_age_ms,
         commits: Some(node.commits.take_report(std::time::Instant::now())),
         voting: status.voting,
-        unfit: status.unfit,
-        sealed: status.sealed,
+        unfit_reason: status.unfit_reason,
+        sealed_epoch: status.sealed_epoch,
         votes: status.votes,
         proposal_faults: status.proposal_faults,
         evidence,
@@ -253,23 +259,23 @@ impl Reported {
             pool_epoch,
             epoch: status.epoch,
             voting: status.voting,
-            unfit: status.unfit.is_some(),
+            unfit: status.unfit_reason.is_some(),
             is_damaged: status.damaged_blocks > 0,
             lacks_history: node.lacks_history(),
             is_halted: status.halted.is_some(),
-            sealed: status.sealed,
+            sealed: status.sealed_epoch,
             syncing: is_behind(node, status.syncing, status.height),
-            reachable: status.reachable,
+            reachable: status.reachable_peers,
             silent: status
                 .votes
                 .iter()
                 .filter(|report| report.is_silent(status.height))
                 .map(|report| report.validator)
                 .collect(),
-            misbehaving: status.misbehaving,
+            misbehaving: status.equivocators,
             proposal: node.proposal().map(|report| {
                 (
-                    report.record,
+                    report.record_hash,
                     report.approvals.len(),
                     report.waits_for.map(|why| why.code),
                 )
@@ -337,16 +343,19 @@ async fn listen(
                 node.engine
                     .deliver_frontier_proofs(health.proofs.with_highest(health.certificate));
                 node.sources
-                    .set_stored_history(readers::offers(&client, health.readers));
-                peers.note_joining(&health.joining);
-                if !health.held {
+                    .set_stored_history(readers::offers(&client, health.history_offers));
+                peers.note_joining(&health.joining_nodes);
+                if !health.must_keep_holding_votes {
                     node.engine.release_hold();
                 }
-                if health.wanted_ends != looked_up {
-                    looked_up.clone_from(&health.wanted_ends);
+                if health.epochs_lacking_end_certificate != looked_up {
+                    looked_up.clone_from(&health.epochs_lacking_end_certificate);
                     let (chain, wanted) = (
                         node.chain.clone(),
-                        health.wanted_ends.into_iter().take(FrontierProofs::MAX),
+                        health
+                            .epochs_lacking_end_certificate
+                            .into_iter()
+                            .take(FrontierProofs::MAX),
                     );
                     let found: Vec<_> = tokio::task::spawn_blocking(move || {
                         wanted
@@ -364,7 +373,7 @@ async fn listen(
             PresenceUpdate::Frontier(frontier) => {
                 node.engine
                     .deliver_frontier_proofs(frontier.proofs.with_highest(frontier.certificate));
-                if !frontier.held {
+                if !frontier.must_keep_holding_votes {
                     node.engine.release_hold();
                 }
             }
@@ -418,7 +427,7 @@ async fn watch_blocks(
         tick.tick().await;
         let engine = node.engine.status().borrow().clone();
         // A round that slow executions extend, in each of its three steps, is no failure, nor is the pause between blocks.
-        let limit = limit + 3 * engine.extended_timeout + node.block_pause();
+        let limit = limit + 3 * engine.timeout_after_slow_execution + node.block_pause();
         let stalled = engine
             .work_pending_since
             .map(|since| since.elapsed())

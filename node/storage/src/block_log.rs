@@ -38,7 +38,7 @@ use alloy_consensus::Header;
 use alloy_primitives::Address;
 use alloy_rlp::{Decodable, Header as RlpHeader};
 use axolotl_common::{
-    BlockProof, BlockRanges, Height, Origin, certificate::CertificateError, legacy,
+    BlockRanges, FinalityProof, Height, Origin, certificate::CertificateError, legacy,
     limits::BLOCK_RECORD_PREFIX_BYTES,
 };
 use axolotl_ledger::{BlockError, Receipt, TransactionError, receipts::ReceiptError};
@@ -227,7 +227,7 @@ impl BlockRecord {
     ///
     /// # Errors
     /// When it cannot be decoded.
-    pub fn proof(&self) -> Result<BlockProof, RecordFault> {
+    pub fn proof(&self) -> Result<FinalityProof, RecordFault> {
         let from = PREFIX_BYTES + self.lengths[0];
         legacy::decode_proof(&self.payload[from..from + self.lengths[1]])
             .map_err(|e| RecordFault::Proof(Arc::new(e)))
@@ -343,7 +343,7 @@ pub struct NewBlock<'a> {
     /// The block's bytes.
     pub block: &'a [u8],
     /// The proof that it is final.
-    pub proof: &'a BlockProof,
+    pub proof: &'a FinalityProof,
     /// Its receipts; `None` when it replaces a damaged record and no peer had them.
     pub receipts: Option<&'a [Receipt]>,
     /// The senders of its transactions; may be empty.

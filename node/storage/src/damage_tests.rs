@@ -10,7 +10,7 @@ use std::{
 
 use alloy_primitives::B256;
 use axolotl_common::{
-    BlockProof, BlockRanges, CommitCertificate, Epoch, Hash, Height, KeyPair, Member, NodeId,
+    BlockRanges, CommitCertificate, Epoch, FinalityProof, Hash, Height, KeyPair, Member, NodeId,
     Round, VolumeId,
     genesis::{AxolotlGenesis, dev_genesis},
 };
@@ -89,7 +89,7 @@ fn fill(dir: &Path) -> u64 {
         let block = NewBlock {
             height: Height(height),
             block: &[height as u8; 300],
-            proof: &BlockProof::Certificate(certificate),
+            proof: &FinalityProof::Certificate(certificate),
             receipts: None,
             senders: &[],
         };

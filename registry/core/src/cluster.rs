@@ -14,7 +14,7 @@ use crate::{
         scaling::{autoscaler::Scaling, stalls::Spares},
         upgrades::Upgrades,
     },
-    kernel::{feature_requests::FeatureRequests, state::KernelState},
+    kernel::{feature_requests::FeaturePlannerRequests, state::KernelState},
     types::{rules::ClusterRules, stored::StoreContents},
 };
 
@@ -58,7 +58,7 @@ impl Cluster {
 
         // Each feature takes its part out of `stored`. The kernel comes last and consumes the rest.
         let mut cluster = Self {
-            maintenance: Maintenance::restored(stored.maintenance.take()),
+            maintenance: Maintenance::restored(stored.zone_maintenance.take()),
             upgrades: Upgrades::restored(stored.upgrade.take(), stored.seen_releases.take()),
             scaling: Scaling::restored(
                 stored.requested_observers,
@@ -67,7 +67,7 @@ impl Cluster {
             ),
             spares: Spares::default(),
             retention: Retention::restored(
-                take(&mut stored.retained_data).into_values(),
+                take(&mut stored.removed_nodes_kept_data).into_values(),
                 rules.replaced_data_ttl,
                 wall_ms,
             ),
@@ -85,7 +85,7 @@ impl Cluster {
     /// Copies the features' current requests into the kernel, which cannot read the features. This
     /// must be called after each change of a feature, or the kernel would act on stale requests.
     pub(crate) fn publish_feature_requests(&mut self) {
-        self.kernel.feature_requests = FeatureRequests {
+        self.kernel.feature_requests = FeaturePlannerRequests {
             cordon: self.maintenance.cordon_request(),
             restarting_instance: self
                 .upgrades

@@ -19,7 +19,7 @@ use axolotl_common::{
     Appointment, NodeId, PublicKey,
     genesis::GenesisError,
     recovery::{RegistryStart, StartId},
-    registry_api::{Coded, Event, Notice},
+    registry_api::{CodedNotice, Event, Notice},
     tokens::TokenId,
 };
 
@@ -39,11 +39,11 @@ use crate::{
     },
     kernel::{
         handlers::{
-            announce::{Announcer, LastAnnouncement},
+            announce::{LastAnnouncedState, StateChangeAnnouncer},
             halts,
             healing::{LoggedRecoveryProgress, RecoveryHandler},
             instances::InstanceHandler,
-            inventory::ListingMemory,
+            inventory::RuntimeListingMemory,
             records::EpochRecordHandler,
             registrar::Registrar,
             streams::ControlStreamHandler,
@@ -57,9 +57,9 @@ use crate::{
     planning,
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, Moment, Outcome, TurnOutput},
+        effect::{Effect, EffectCollector, InputOutcome, Moment},
         plan::{Plan, PlanWaitReason},
-        stored::{StartRecord, StoreContents, StoreWrite, StoredTarget},
+        stored::{StoreContents, StoreWrite, StoredRegistryStart, StoredValidatorTarget},
     },
 };
 
@@ -73,12 +73,12 @@ pub struct Core {
     settings: CoreSettings,
     cluster: Cluster,
     recovery: Recovery,
-    start: StartRecord,
+    start: StoredRegistryStart,
     /// Number of the next event.
     next_number: u64,
     /// Number of the next control stream.
     next_stream: u64,
-    sightings: ListingMemory,
+    sightings: RuntimeListingMemory,
     /// Fault of the runtime, if there is one.
     runtime_fault: Option<Notice>,
     /// Why the authority's signer is unavailable, if it is.
@@ -88,7 +88,7 @@ pub struct Core {
     /// Volumes that the runtime failed to expand, with its reasons.
     unexpanded: Vec<(NodeId, Notice)>,
     reports: ShellReports,
-    announced: LastAnnouncement,
+    announced: LastAnnouncedState,
     monitor: Monitor,
     /// Reasons for waiting in the last plan.
     waiting: Vec<PlanWaitReason>,
@@ -106,9 +106,9 @@ impl Core {
         settings: CoreSettings,
         fresh: StartId,
         at: Moment,
-    ) -> Result<Outcome<Self>, GenesisError> {
+    ) -> Result<InputOutcome<Self>, GenesisError> {
         let start = stored.next_start(fresh, at.wall_ms);
-        stored.starts.insert(start.start(), start.clone());
+        stored.registry_starts.insert(start.start(), start.clone());
         let mut effects = vec![Effect::Persist(StoreWrite::Start(start.clone()))];
 
         // Fill in what a new store lacks.
@@ -123,9 +123,9 @@ impl Core {
             stored.join_token = Some(token);
         }
         if let Some(target) = &mut stored.validator_target
-            && target.setting == StoredTarget::NEXT_SETTING
+            && target.configured_validators_at_request == StoredValidatorTarget::NEXT_SETTING
         {
-            target.setting = settings.rules.target_nodes;
+            target.configured_validators_at_request = settings.rules.default_target_validators;
             effects.push(Effect::Persist(StoreWrite::ValidatorTarget(*target)));
         }
 
@@ -136,7 +136,7 @@ impl Core {
             Appointment::generation_of(settings.appointment.as_deref());
 
         let mut core = Self {
-            sightings: ListingMemory::new(&cluster.kernel),
+            sightings: RuntimeListingMemory::new(&cluster.kernel),
             monitor: Monitor::restored(&cluster.kernel, &[]),
             cluster,
             recovery,
@@ -149,7 +149,7 @@ impl Core {
             backup_bytes: 0,
             unexpanded: Vec::new(),
             reports: ShellReports::default(),
-            announced: LastAnnouncement::default(),
+            announced: LastAnnouncedState::default(),
             waiting: Vec::new(),
             logged: None,
         };
@@ -161,7 +161,7 @@ impl Core {
             out.event(&core.start_event());
         });
         effects.extend(started.effects);
-        Ok(Outcome {
+        Ok(InputOutcome {
             effects,
             answer: core,
         })
@@ -178,7 +178,7 @@ impl Core {
     }
 
     /// Announces what changed through the passing of time.
-    pub fn wake(&mut self, at: Moment) -> Outcome<()> {
+    pub fn wake(&mut self, at: Moment) -> InputOutcome<()> {
         self.turn(at, |_, _| ())
     }
 
@@ -264,7 +264,7 @@ impl Core {
 
     /// Returns this start of the registry, which takes the lease.
     pub fn registry_start(&self) -> Option<RegistryStart> {
-        self.recovery.durable().starts.last().copied()
+        self.recovery.durable().registry_starts.last().copied()
     }
 
     /// Handles one input, then announces what changed. The turn fixes the order of the effects, and
@@ -272,9 +272,9 @@ impl Core {
     fn turn<T>(
         &mut self,
         at: Moment,
-        handle: impl FnOnce(&mut Self, &mut TurnOutput) -> T,
-    ) -> Outcome<T> {
-        let mut out = TurnOutput::new(at, self.next_number);
+        handle: impl FnOnce(&mut Self, &mut EffectCollector) -> T,
+    ) -> InputOutcome<T> {
+        let mut out = EffectCollector::new(at, self.next_number);
         self.cluster.maintenance.expire(&mut out);
 
         // The kernel reads a copy of the features' claims. Both the expiry above and the input can
@@ -287,12 +287,12 @@ impl Core {
 
         let (effects, next_number) = out.finish();
         self.next_number = next_number;
-        Outcome { effects, answer }
+        InputOutcome { effects, answer }
     }
 
     /// Announces what an input or the passing of time has changed, and schedules the next wake-up.
-    fn review(&mut self, out: &mut TurnOutput) {
-        let now = out.at.now;
+    fn review(&mut self, out: &mut EffectCollector) {
+        let now = out.input_time.now;
 
         // Before the genesis an archive has nothing to lag behind.
         let state = &self.cluster.kernel;
@@ -321,15 +321,18 @@ impl Core {
 
         match (state.membership.chain(), state.membership.foreign_genesis()) {
             (Some(chain), _) => ClusterEvent::Started {
-                start,
+                registry_start_counter: start,
                 chain_id: chain.document.chain().id,
-                nodes,
+                registered_nodes: nodes,
             },
-            (None, Some(genesis)) => ClusterEvent::StartedWithoutStore { start, genesis },
+            (None, Some(genesis)) => ClusterEvent::StartedWithoutStore {
+                registry_start_counter: start,
+                genesis,
+            },
             (None, None) => ClusterEvent::StartedForming {
-                start,
-                wanted: state.rules.genesis_nodes,
-                nodes,
+                registry_start_counter: start,
+                required_genesis_validators: state.rules.genesis_nodes,
+                registered_nodes: nodes,
             },
         }
     }
@@ -346,15 +349,15 @@ impl Core {
         planning::plan(&mut self.cluster, now, fence)
     }
 
-    fn announcer<'a>(&'a mut self, out: &'a mut TurnOutput) -> Announcer<'a> {
-        Announcer {
+    fn announcer<'a>(&'a mut self, out: &'a mut EffectCollector) -> StateChangeAnnouncer<'a> {
+        StateChangeAnnouncer {
             state: &mut self.cluster.kernel,
             last_announced: &mut self.announced,
             out,
         }
     }
 
-    fn registrar<'a>(&'a mut self, out: &'a mut TurnOutput) -> Registrar<'a> {
+    fn registrar<'a>(&'a mut self, out: &'a mut EffectCollector) -> Registrar<'a> {
         Registrar {
             state: &mut self.cluster.kernel,
             settings: &self.settings,
@@ -362,14 +365,14 @@ impl Core {
         }
     }
 
-    fn instances<'a>(&'a mut self, out: &'a mut TurnOutput) -> InstanceHandler<'a> {
+    fn instances<'a>(&'a mut self, out: &'a mut EffectCollector) -> InstanceHandler<'a> {
         InstanceHandler {
             state: &mut self.cluster.kernel,
             out,
         }
     }
 
-    fn records<'a>(&'a mut self, out: &'a mut TurnOutput) -> EpochRecordHandler<'a> {
+    fn records<'a>(&'a mut self, out: &'a mut EffectCollector) -> EpochRecordHandler<'a> {
         EpochRecordHandler {
             state: &mut self.cluster.kernel,
             settings: &self.settings,
@@ -377,7 +380,7 @@ impl Core {
         }
     }
 
-    fn healing<'a>(&'a mut self, out: &'a mut TurnOutput) -> RecoveryHandler<'a> {
+    fn healing<'a>(&'a mut self, out: &'a mut EffectCollector) -> RecoveryHandler<'a> {
         RecoveryHandler {
             state: &mut self.cluster.kernel,
             recovery: &mut self.recovery,
@@ -388,7 +391,7 @@ impl Core {
         }
     }
 
-    fn operator<'a>(&'a mut self, out: &'a mut TurnOutput) -> OperatorHandler<'a> {
+    fn operator<'a>(&'a mut self, out: &'a mut EffectCollector) -> OperatorHandler<'a> {
         OperatorHandler {
             cluster: &mut self.cluster,
             recovery: &self.recovery,
@@ -396,14 +399,14 @@ impl Core {
         }
     }
 
-    fn upgrader<'a>(&'a mut self, out: &'a mut TurnOutput) -> Upgrader<'a> {
+    fn upgrader<'a>(&'a mut self, out: &'a mut EffectCollector) -> Upgrader<'a> {
         Upgrader {
             cluster: &mut self.cluster,
             out,
         }
     }
 
-    fn streams<'a>(&'a mut self, out: &'a mut TurnOutput) -> ControlStreamHandler<'a> {
+    fn streams<'a>(&'a mut self, out: &'a mut EffectCollector) -> ControlStreamHandler<'a> {
         ControlStreamHandler {
             state: &mut self.cluster.kernel,
             recovery: &self.recovery,

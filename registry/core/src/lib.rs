@@ -4,7 +4,7 @@
 //!
 //! This crate has no clock, no randomness and no I/O. Each input is a method of a handle that
 //! borrows the [`Core`], as in `core.nodes().register(..)`. The method receives the [`Moment`] and
-//! random values as arguments, and returns an [`Outcome`]: effects, and an answer for the caller.
+//! random values as arguments, and returns an [`InputOutcome`]: effects, and an answer for the caller.
 //!
 //! ```text
 //!  call, change, time ──> Core ──> [ Persist, Event, NotifyStreams, … ] ──> answer
@@ -98,16 +98,16 @@ pub use self::{
     },
     kernel::{
         handlers::{
-            healing::FailureReportAnswer,
+            healing::StallReportAnswer,
             streams::{ControlStream, SentDirectives},
         },
-        observe::{access::check_access, forming::GenesisWait},
+        observe::{access::check_access, forming::GenesisWaitReason},
         settings::{AuthoritySigner, CoreSettings},
     },
     types::{
         call::{CallError, VerifiedCaller},
         cluster_event,
-        effect::{Effect, MetricEvent, Moment, Outcome},
+        effect::{Effect, InputOutcome, MetricEvent, Moment},
         instance, plan, reason,
         rules::ClusterRules,
         stored,

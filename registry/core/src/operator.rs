@@ -6,7 +6,7 @@
 use axolotl_common::{
     NodeId,
     genesis::DEV_CHAIN_ID,
-    registry_api::{Coded, NodeState, Notice, PlanResponse, UpgradeRequest},
+    registry_api::{CodedNotice, NodeState, Notice, PlanResponse, UpgradeRequest},
 };
 
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
     kernel::{
         fleet::{
             START_GRACE,
-            lifecycle::{ManagedNode, StartResponsibility},
+            lifecycle::{ManagedNode, NodeStartResponsibility},
         },
         observe::{access, fences, snapshot},
         planner,
@@ -31,15 +31,15 @@ use crate::{
     types::{
         call::CallError,
         cluster_event::ClusterEvent,
-        effect::{Effect, TurnOutput},
+        effect::{Effect, EffectCollector},
         instance::Instance,
         node::{DepartureKind, NodeRecord},
-        owner_refusal::OwnerRefusal,
+        owner_refusal::OwnershipCallRefusal,
         plan::{Plan, PlanAction},
-        reason::Fence,
+        reason::RegistryFenceReason,
         refusal::CallRefusal,
         rights::SeatApproval,
-        stored::StoredTarget,
+        stored::StoredValidatorTarget,
     },
 };
 
@@ -47,12 +47,12 @@ use crate::{
 pub(crate) struct OperatorHandler<'a> {
     pub(crate) cluster: &'a mut Cluster,
     pub(crate) recovery: &'a Recovery,
-    pub(crate) out: &'a mut TurnOutput,
+    pub(crate) out: &'a mut EffectCollector,
 }
 
 impl OperatorHandler<'_> {
     fn plan(&mut self) -> Plan {
-        let now = self.out.at.now;
+        let now = self.out.input_time.now;
         let fence = fences::fence(&self.cluster.kernel, self.recovery, now);
         planning::plan(self.cluster, now, fence)
     }
@@ -90,7 +90,7 @@ impl OperatorHandler<'_> {
             message: decision.to_string(),
             target_nodes: self.cluster.kernel.membership.target_validators(),
             voting_nodes: chain.map_or(0, |chain| chain.validators.len()),
-            plan: plan.status_notices(),
+            planned_work: plan.status_notices(),
         }
     }
 
@@ -102,24 +102,29 @@ impl OperatorHandler<'_> {
         };
         // On a chain with owners, the number of seats changes only by a proposal to the owners.
         if chain.validators.ownership().is_some() {
-            return Err(CallRefusal::from(OwnerRefusal::Owned).into());
+            return Err(CallRefusal::from(OwnershipCallRefusal::Owned).into());
         }
-        let min = kernel.rules.min_nodes;
-        let max = kernel.rules.max_nodes;
+        let min = kernel.rules.min_validators;
+        let max = kernel.rules.max_validators;
         if !(min..=max).contains(&target) {
-            return Err(CallRefusal::Limits { target, min, max }.into());
+            return Err(CallRefusal::Limits {
+                requested_validators: target,
+                min_validators: min,
+                max_validators: max,
+            }
+            .into());
         }
 
         let current_validators = chain.validators.len();
         let delay_s = chain.document.axolotl().change_delay().as_secs();
-        let stored_target = StoredTarget {
-            target,
-            setting: kernel.rules.target_nodes,
+        let stored_target = StoredValidatorTarget {
+            requested_validators: target,
+            configured_validators_at_request: kernel.rules.default_target_validators,
         };
         kernel.membership.set_target(stored_target, self.out);
 
         // The set does not grow while a validator is down, so the response names those that are.
-        let observed = snapshot::observe(kernel, self.out.at.now, None);
+        let observed = snapshot::observe(kernel, self.out.input_time.now, None);
         let failed = observed
             .seats
             .iter()
@@ -128,10 +133,10 @@ impl OperatorHandler<'_> {
             .collect();
 
         Ok(self.announce_decision(&ClusterEvent::Scaled {
-            have: current_validators,
-            wanted: target,
-            delay_s,
-            failed,
+            current_validators,
+            target_validators: target,
+            unapproved_change_delay_s: delay_s,
+            non_voting_validators: failed,
         }))
     }
 
@@ -178,7 +183,7 @@ impl OperatorHandler<'_> {
         label: &NodeId,
         how: DepartureKind,
     ) -> Result<PlanResponse, CallError> {
-        let now = self.out.at.now;
+        let now = self.out.input_time.now;
         let kernel = &self.cluster.kernel;
         let observed = snapshot::observe(kernel, now, None);
 
@@ -191,7 +196,11 @@ impl OperatorHandler<'_> {
         }
         if let Err(lack) = planner::check_departure(&observed, label) {
             let label = label.clone();
-            return Err(CallRefusal::Quorum { label, lack }.into());
+            return Err(CallRefusal::Quorum {
+                label,
+                shortfall: lack,
+            }
+            .into());
         }
 
         let key = node.record.public_key;
@@ -226,8 +235,8 @@ impl OperatorHandler<'_> {
         Ok(self.announce_decision(&ClusterEvent::Leaving {
             node: label.clone(),
             how,
-            votes: has_or_gets_seat,
-            unique_state,
+            is_or_becomes_validator: has_or_gets_seat,
+            unreplicated_state_range: unique_state,
         }))
     }
 
@@ -250,12 +259,12 @@ impl OperatorHandler<'_> {
     /// Has the reconciler start a node that was stopped or drained, or that is in its back-off.
     pub(crate) fn start(&mut self, label: &NodeId) -> Result<PlanResponse, CallError> {
         let node = label.clone();
-        let now = self.out.at.now;
+        let now = self.out.input_time.now;
 
         let is_startable = |managed: &&ManagedNode| {
             matches!(
                 managed.start_responsibility(),
-                StartResponsibility::Registry | StartResponsibility::Operator
+                NodeStartResponsibility::Registry | NodeStartResponsibility::Operator
             )
         };
         let Some(managed) = self.find_managed(label)?.filter(is_startable) else {
@@ -288,7 +297,7 @@ impl OperatorHandler<'_> {
     }
 
     /// Returns the reason why no node may be started at present, if there is one.
-    fn fence_against_starts(&self, now: Now) -> Option<Fence> {
+    fn fence_against_starts(&self, now: Now) -> Option<RegistryFenceReason> {
         let kernel = &self.cluster.kernel;
 
         // A registry with a restored or adopted store must be able to start the validators, because
@@ -298,7 +307,10 @@ impl OperatorHandler<'_> {
         } else {
             fences::fence(kernel, self.recovery, now)
         };
-        fence.or(kernel.fleet.is_shut_down().then_some(Fence::ShuttingDown))
+        fence.or(kernel
+            .fleet
+            .is_shut_down()
+            .then_some(RegistryFenceReason::ShuttingDown))
     }
 
     /// Checks a request to kill a node, and returns the instance for the shell to kill. The request
@@ -392,7 +404,7 @@ impl OperatorHandler<'_> {
         let node = record.label.clone();
 
         let node_state = kernel
-            .liveness_verdicts(self.out.at.now)
+            .liveness_verdicts(self.out.input_time.now)
             .get(&node)
             .map(|verdict| verdict.state);
         let is_running = matches!(
@@ -406,7 +418,7 @@ impl OperatorHandler<'_> {
         let newest_successor = kernel
             .nodes
             .successors_by_label(record)
-            .max_by_key(|successor| successor.number);
+            .max_by_key(|successor| successor.node_number);
         if let Some(successor) = newest_successor {
             return Err(CallRefusal::EarlierKey {
                 node,
@@ -426,7 +438,7 @@ impl OperatorHandler<'_> {
     /// Releases the retained data of a removed node, so that the reconciler erases it. With `force`
     /// this is done even if the data is still needed.
     pub(crate) fn prune(&mut self, label: &NodeId, force: bool) -> Result<PlanResponse, CallError> {
-        let released_data = expiry::release(self.cluster, label, force, self.out.at.now)?;
+        let released_data = expiry::release(self.cluster, label, force, self.out.input_time.now)?;
         self.cluster.retention.keep(released_data, self.out);
 
         let node = label.clone();

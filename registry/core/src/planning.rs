@@ -32,12 +32,12 @@ use crate::{
             self, PlanContext,
             desired::DesiredCluster,
             observed::ObservedCluster,
-            permits::{Operation, Permits},
+            permits::{AutomaticOperation, OperationPermits},
         },
     },
     types::{
         plan::{Plan, PlanWaitReason},
-        reason::{Fence, RemovalReason},
+        reason::{RegistryFenceReason, RemovalReason},
     },
 };
 
@@ -57,14 +57,21 @@ pub(crate) struct PlanInput {
 }
 
 /// Returns what the kernel and the features observe.
-pub(crate) fn observe(cluster: &Cluster, now: Now, fence: Option<Fence>) -> PlanInput {
+pub(crate) fn observe(
+    cluster: &Cluster,
+    now: Now,
+    fence: Option<RegistryFenceReason>,
+) -> PlanInput {
     let mut kernel = snapshot::observe(&cluster.kernel, now, fence);
     let verdicts = cluster.kernel.liveness_verdicts(now);
 
     // A node that the operator has removed is not stopped while other nodes still fetch its blocks
     // or its pending transactions.
     let is_needed = |label: &mut NodeId| history::is_needed(&cluster.kernel, label, &verdicts);
-    kernel.nodes_serving_history = kernel.dismissed_nodes.extract_if(.., is_needed).collect();
+    kernel.nodes_serving_history = kernel
+        .operator_removed_nodes
+        .extract_if(.., is_needed)
+        .collect();
 
     PlanInput {
         retained_data: expiry::kept_places(cluster, &verdicts, now),
@@ -76,7 +83,7 @@ pub(crate) fn observe(cluster: &Cluster, now: Now, fence: Option<Fence>) -> Plan
 }
 
 /// Brings the features up to date, and returns the plan.
-pub(crate) fn plan(cluster: &mut Cluster, now: Now, fence: Option<Fence>) -> Plan {
+pub(crate) fn plan(cluster: &mut Cluster, now: Now, fence: Option<RegistryFenceReason>) -> Plan {
     steps::follow_turn(cluster, now);
     cluster.publish_feature_requests();
 
@@ -130,7 +137,7 @@ fn track_surplus(
 pub(crate) fn decide(desired: &DesiredCluster, input: &PlanInput, now: Now) -> Plan {
     let observed = &input.kernel;
     let rollout = input.rollout.as_ref();
-    let permits = &Permits::of(desired, observed, now);
+    let permits = &OperationPermits::of(desired, observed, now);
     let view = PlanContext {
         desired,
         observed,
@@ -143,11 +150,12 @@ pub(crate) fn decide(desired: &DesiredCluster, input: &PlanInput, now: Now) -> P
     if desired.is_shut_down {
         planner::shut_down(observed, &mut plan);
     } else if let Some(fence) = permits.fence() {
-        plan.waiting.push(PlanWaitReason::Fenced(fence.clone()));
+        plan.wait_reasons
+            .push(PlanWaitReason::Fenced(fence.clone()));
 
         // If the validators' release crashes at startup, no heartbeats arrive, and the registry
         // concludes that it is cut off. An upgrade must still be able to replace that release.
-        if *fence == Fence::CutOff {
+        if *fence == RegistryFenceReason::CutOff {
             turns::revive(rollout, &mut plan);
         }
 
@@ -162,7 +170,7 @@ pub(crate) fn decide(desired: &DesiredCluster, input: &PlanInput, now: Now) -> P
         evacuation::evacuate(view, &mut plan);
         spares::maintain(view, input.spare_limits, &mut plan);
 
-        if view.check_permit(Operation::Remove, &mut plan) {
+        if view.check_permit(AutomaticOperation::Remove, &mut plan) {
             planner::remove_unwanted_instances(view, &mut plan);
             expiry::plan(&input.retained_data, now, &mut plan);
             planner::remove_surplus_candidates(view, &mut plan);

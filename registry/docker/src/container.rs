@@ -152,11 +152,11 @@ impl Container {
     pub(super) fn instance(&self) -> Instance {
         Instance {
             node: self.node.clone(),
-            generation: self.generation,
+            spawn_attempt: self.generation,
             info: RuntimeInfo::Docker {
                 container: self.name.clone(),
             },
-            token: self.id.clone(),
+            runtime_handle: self.id.clone(),
             public_rpc_url: self.public_rpc_url.clone(),
             machine: self.machine.clone(),
         }

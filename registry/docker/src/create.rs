@@ -51,7 +51,7 @@ impl Inner {
             return Ok(running.instance());
         }
         if let Some(given) = newest(&containers, InstanceOrigin::External) {
-            let renewal = self.renew(&containers, given, spec.release.as_deref());
+            let renewal = self.renew(&containers, given, spec.program_path_or_image.as_deref());
             // Boxed: it creates a container, as the rest of this function does.
             let id = Box::pin(renewal).await?;
             self.hand_token(&id, &spec.node).await?;
@@ -71,7 +71,8 @@ impl Inner {
             }
             return self.started(&spec.node).await;
         }
-        let release = later_image(&containers, spec.generation).or(spec.release.as_ref());
+        let release =
+            later_image(&containers, spec.spawn_attempt).or(spec.program_path_or_image.as_ref());
         let wanted_image = match release {
             Some(release) => self.pinned.resolve(&self.engine, release).await,
             None => self.wanted_image().await,
@@ -314,7 +315,7 @@ impl Inner {
         let reach = Reach::of(options.machine.as_ref(), name, ports);
         let mut environment: Vec<(String, String)> = [
             ("NODE_ID", spec.node.to_string()),
-            ("IS_LEADER", spec.leader.to_string()),
+            ("IS_LEADER", spec.is_first_genesis_validator.to_string()),
             ("ROLE", spec.role().to_owned()),
             ("REGISTRY_URL", options.registry_url.clone()),
             ("JOIN_TOKEN_FILE", format!("{DATA_DIR}/join_token")),
@@ -333,7 +334,7 @@ impl Inner {
         let environment = environment.iter().map(|(k, v)| format!("{k}={v}"));
         let published = reach.published.iter();
         let mut labels = self.labels(&spec.node);
-        labels.insert(GENERATION.to_owned(), spec.generation.to_string());
+        labels.insert(GENERATION.to_owned(), spec.spawn_attempt.to_string());
         labels.insert(SETTINGS.to_owned(), options.digest());
         let all = ports.all().iter().map(u16::to_string).collect::<Vec<_>>();
         labels.insert(PORTS.to_owned(), all.join(","));

@@ -52,11 +52,11 @@ impl Inner {
         let found = nodes.map(|node| ListedInstance {
             instance: Instance {
                 node,
-                generation: 0,
+                spawn_attempt: 0,
                 info: RuntimeInfo::Docker {
                     container: String::new(),
                 },
-                token: String::new(),
+                runtime_handle: String::new(),
                 public_rpc_url: None,
                 machine: self.options.machine.clone(),
             },

@@ -114,7 +114,7 @@ impl DockerEngines {
             (None, None) => {}
         }
         let mut fault = attempt().failed(RuntimeFault::NoMachine);
-        for engine in self.in_order(&spec.zones) {
+        for engine in self.in_order(&spec.preferred_zones) {
             if !engine.answers() {
                 continue;
             }
@@ -280,7 +280,11 @@ impl MachineEngine {
             self.end_unwanted(found).await;
         }
         let mut seen = self.seen.lock();
-        let is_here = |token: &String| found.iter().any(|one| one.instance.token == *token);
+        let is_here = |token: &String| {
+            found
+                .iter()
+                .any(|one| one.instance.runtime_handle == *token)
+        };
         seen.unwanted.retain(is_here);
         seen.found.clone_from(&found);
         drop(seen);
@@ -290,7 +294,7 @@ impl MachineEngine {
     /// Ends a container that was to be stopped while the engine did not answer. Its node bears that as it bears the loss of
     /// power.
     async fn end_unwanted(&self, found: &mut ListedInstance) {
-        let token = &found.instance.token;
+        let token = &found.instance.runtime_handle;
         if !self.seen.lock().unwanted.contains(token) {
             return;
         }
@@ -307,9 +311,9 @@ impl MachineEngine {
         tracing::warn!(%node, machine = %name, "{name} is unreachable: {node} will be stopped when it is back");
         let mut seen = self.seen.lock();
         seen.found
-            .retain(|found| found.instance.token != instance.token);
+            .retain(|found| found.instance.runtime_handle != instance.runtime_handle);
         if seen.unwanted.len() < MAX_UNWANTED {
-            seen.unwanted.insert(instance.token.clone());
+            seen.unwanted.insert(instance.runtime_handle.clone());
         }
     }
 }

@@ -37,7 +37,7 @@ use std::{
     time::Duration,
 };
 
-use axolotl_common::{NodeId, tokens::TokenKey};
+use axolotl_common::{NodeId, tokens::TokenDerivationKey};
 use axolotl_registry_core::instance::{
     Instance, InstanceOrigin, ListedInstance, Machine, RuntimeCapabilities, RuntimeChange,
     SpawnSpec,
@@ -85,7 +85,7 @@ pub struct DockerOptions {
     /// File with the id of the image that nodes run. Those of upgrades are recorded beside it, with the extension `pinned`.
     pub image_file: PathBuf,
     /// Derives the token of each node.
-    pub tokens: TokenKey,
+    pub tokens: TokenDerivationKey,
     /// Prefix of the names of containers, and of volumes after `axolotl_`.
     pub name_prefix: String,
     /// Random name of the store: identifies what this registry made.
@@ -430,7 +430,7 @@ impl Runtime for DockerRuntime {
 
     fn stop<'a>(&'a self, instance: &'a Instance) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
-            let stopped = self.inner.stop(&instance.token).await;
+            let stopped = self.inner.stop(&instance.runtime_handle).await;
             stopped.map_err(|error| Attempt::Stop(instance.node.clone()).failed(error))
         }
         .boxed()
@@ -438,7 +438,7 @@ impl Runtime for DockerRuntime {
 
     fn kill<'a>(&'a self, instance: &'a Instance) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
-            let killed = self.inner.crash(&instance.token).await;
+            let killed = self.inner.crash(&instance.runtime_handle).await;
             killed.map_err(|error| Attempt::Kill(instance.node.clone()).failed(error))
         }
         .boxed()

@@ -200,9 +200,9 @@ impl Watcher {
                 RuntimeChange::Started(self.started(&id).await.unwrap_or_else(|| ListedInstance {
                     instance: Instance {
                         node,
-                        generation: labels.generation(),
+                        spawn_attempt: labels.generation(),
                         info: RuntimeInfo::Docker { container: name },
-                        token: id,
+                        runtime_handle: id,
                         public_rpc_url: None,
                         machine: self.inner.options.machine.clone(),
                     },
@@ -210,13 +210,19 @@ impl Watcher {
                     ended: None,
                 }))
             }
-            Some(Seen::Signalled) => RuntimeChange::Signalled { node, token: id },
+            Some(Seen::Signalled) => RuntimeChange::Signalled {
+                node,
+                runtime_handle: id,
+            },
             Some(Seen::Ended(exit)) => RuntimeChange::Ended {
                 node,
-                token: id,
+                runtime_handle: id,
                 exit,
             },
-            Some(Seen::Removed) => RuntimeChange::Removed { node, token: id },
+            Some(Seen::Removed) => RuntimeChange::Removed {
+                node,
+                runtime_handle: id,
+            },
         };
         self.tell(change).await;
     }

@@ -34,8 +34,12 @@ pub(super) fn fault(pod: &Pod, claims: &[PersistentVolumeClaim], now: Timestamp)
 /// Returns the report of a pod's fault, or of its absence.
 pub(super) fn report(pod: &Pod, fault: Option<Notice>) -> Option<RuntimeChange> {
     let node = node(pod).filter(|_| !is_retired(pod) && !is_deleted(pod))?;
-    let token = instance(pod, node.clone()).token;
-    Some(RuntimeChange::Blocked { node, token, fault })
+    let token = instance(pod, node.clone()).runtime_handle;
+    Some(RuntimeChange::Blocked {
+        node,
+        runtime_handle: token,
+        fault,
+    })
 }
 
 /// Returns what an update of a starting pod changes. Whether one is unschedulable is left to listings, which have the claims.

@@ -133,15 +133,15 @@ pub(super) async fn try_node(
 ) -> Vec<(&'static str, Result<(), ClusterError>)> {
     let spec = SpawnSpec {
         node: NodeId::numbered(1),
-        number: 1,
-        generation: 1,
-        leader: true,
+        node_number: 1,
+        spawn_attempt: 1,
+        is_first_genesis_validator: true,
         observer: false,
-        archive: false,
+        is_archive_node: false,
         home_machine: None,
-        reserved_zone: None,
-        zones: Vec::new(),
-        release: release.map(str::to_owned),
+        zone_under_maintenance: None,
+        preferred_zones: Vec::new(),
+        program_path_or_image: release.map(str::to_owned),
     };
     let files = match options.read_files() {
         Ok(files) => files,

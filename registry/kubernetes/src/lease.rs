@@ -29,7 +29,7 @@ const BALLOT: &str = "ballot";
 
 /// Returns the name of a start as a holder of the lease.
 fn identity(start: RegistryStart) -> String {
-    format!("{}-{}", start.counter, hex::encode(start.id.0))
+    format!("{}-{}", start.start_number, hex::encode(start.id.0))
 }
 
 /// Returns a time as leases have it: with six digits of the second.
@@ -76,7 +76,7 @@ pub(super) fn written(
         spec["acquireTime"] = json!(now);
         // The term is the counter of the start, unless an older store counts from below.
         let term = me
-            .counter
+            .start_number
             .max(terms + 1)
             .min(i32::MAX.unsigned_abs().into());
         spec["leaseTransitions"] = json!(term);
@@ -250,7 +250,7 @@ mod tests {
     #[test]
     fn a_lease_is_taken_when_its_holder_is_silent() {
         let start = |counter, id| RegistryStart {
-            counter,
+            start_number: counter,
             id: StartId([id; 16]),
         };
         let (old, new) = (start(7, 1), start(8, 2));

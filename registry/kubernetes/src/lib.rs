@@ -42,7 +42,7 @@ use std::{
     time::Duration,
 };
 
-use axolotl_common::{NodeId, Zone, registry_api::RuntimeInfo, tokens::TokenKey};
+use axolotl_common::{NodeId, Zone, registry_api::RuntimeInfo, tokens::TokenDerivationKey};
 use axolotl_registry_core::features::upgrades::setting::ReleaseSetting;
 use axolotl_registry_core::{
     instance::{Instance, ListedInstance, RuntimeCapabilities, RuntimeChange, SpawnSpec},
@@ -122,7 +122,7 @@ pub struct KubernetesOptions {
     /// URL at which pods reach this registry.
     pub registry_url: String,
     /// Derives the token of each node.
-    pub tokens: TokenKey,
+    pub tokens: TokenDerivationKey,
     /// Further environment of nodes.
     pub environment: Vec<(String, String)>,
     /// Files that node settings name; each node's Secret holds a copy.
@@ -259,9 +259,12 @@ impl Inner {
         let begin = Instant::now();
         loop {
             let pods = self.pods_of(&spec.node).await?;
-            let release =
-                observe::release_to_start(&pods, spec.generation, spec.release.as_deref());
-            match observe::start(&pods, spec.generation, release) {
+            let release = observe::release_to_start(
+                &pods,
+                spec.spawn_attempt,
+                spec.program_path_or_image.as_deref(),
+            );
+            match observe::start(&pods, spec.spawn_attempt, release) {
                 Start::Keep(pod) => {
                     if is_retired(pod) {
                         let follower = role(Role::Other, None);
@@ -290,8 +293,8 @@ impl Inner {
                         self.delete(pod, GRACE_S).await?;
                     }
                     let spec = SpawnSpec {
-                        generation,
-                        release: release.map(str::to_owned),
+                        spawn_attempt: generation,
+                        program_path_or_image: release.map(str::to_owned),
                         ..spec.clone()
                     };
                     return self.make(&spec).await;
@@ -316,11 +319,11 @@ impl Inner {
         // A volume may be tied to its machine, and a pod that avoids that would never start.
         if !is_placed(&claim) {
             let others: Vec<Pod> = self.pods.lock().values().cloned().collect();
-            let reserved = self.hosts_named(spec.reserved_zone.as_ref());
+            let reserved = self.hosts_named(spec.zone_under_maintenance.as_ref());
             let mut avoided = machines::unreachable(&others).await;
             avoided.extend(reserved.iter().map(String::as_str));
             pod = avoiding(pod, &avoided);
-            pod = objects::outside(pod, spec.reserved_zone.as_ref());
+            pod = objects::outside(pod, spec.zone_under_maintenance.as_ref());
         }
         self.write_token(node, owner).await?;
         let made = self.cluster.create(PODS, &pod).await?;
@@ -328,11 +331,11 @@ impl Inner {
         let (name, uid) = (text("name"), text("uid"));
         Ok(Instance {
             node: node.clone(),
-            generation: spec.generation,
+            spawn_attempt: spec.spawn_attempt,
             info: RuntimeInfo::Kubernetes {
                 pod: name.to_owned(),
             },
-            token: format!("{name}/{uid}"),
+            runtime_handle: format!("{name}/{uid}"),
             public_rpc_url: None,
             machine: None,
         })
@@ -351,7 +354,7 @@ impl Inner {
 
     /// Returns the pod of an instance, if it is still there.
     async fn pod(&self, instance: &Instance) -> Result<Option<Pod>, ClusterError> {
-        let (name, uid) = instance.token.split_once('/').unwrap_or_default();
+        let (name, uid) = instance.runtime_handle.split_once('/').unwrap_or_default();
         if name.is_empty() {
             return Ok(None);
         }

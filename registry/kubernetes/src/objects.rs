@@ -221,7 +221,7 @@ impl KubernetesOptions {
         let node = &spec.node;
         let mut labels = self.labels_of(node);
         labels[COMPONENT.0] = json!(COMPONENT.1);
-        labels[GENERATION] = json!(spec.generation.to_string());
+        labels[GENERATION] = json!(spec.spawn_attempt.to_string());
         labels[ROLE] = json!(Role::Other.as_str());
         // Not `::`: there libp2p accepts only IPv6, and a dual-stack pod may advertise its IPv4 address.
         let listen = if self.ipv6 { "$(POD_IP)" } else { "0.0.0.0" };
@@ -235,7 +235,7 @@ impl KubernetesOptions {
         ];
         let own = [
             ("NODE_ID", node.to_string()),
-            ("IS_LEADER", spec.leader.to_string()),
+            ("IS_LEADER", spec.is_first_genesis_validator.to_string()),
             ("ROLE", spec.role().to_owned()),
             ("REGISTRY_URL", self.registry_url.clone()),
             ("JOIN_TOKEN_FILE", format!("{SECRET_DIR}/{TOKEN}")),
@@ -281,7 +281,7 @@ impl KubernetesOptions {
             "apiVersion": "v1",
             "kind": "Pod",
             "metadata": {
-                "name": format!("{}{node}-g{}", self.prefix, spec.generation),
+                "name": format!("{}{node}-g{}", self.prefix, spec.spawn_attempt),
                 "labels": labels,
                 "annotations": { SETTINGS: digest },
                 "ownerReferences": self.owned_by(owner),
@@ -296,7 +296,7 @@ impl KubernetesOptions {
             volumes.push(json!({ "name": "join", "secret": secret }));
         }
         let container = &mut pod["containers"][0];
-        if let Some(image) = &spec.release {
+        if let Some(image) = &spec.program_path_or_image {
             container["image"] = json!(image);
         }
         container["args"] = json!(["node"]);
@@ -314,7 +314,7 @@ impl KubernetesOptions {
         if let Some(mounts) = container["volumeMounts"].as_array_mut() {
             mounts.push(json!({ "name": "join", "mountPath": SECRET_DIR, "readOnly": true }));
         }
-        if let Some(image) = &spec.release {
+        if let Some(image) = &spec.program_path_or_image {
             object["metadata"]["annotations"][RELEASE] = json!(image);
         }
         self.template.apply(&mut object);

@@ -259,11 +259,11 @@ pub(super) fn instance(pod: &Pod, node: NodeId) -> Instance {
     let (name, uid) = identity(pod);
     Instance {
         node,
-        generation: generation(pod),
+        spawn_attempt: generation(pod),
         info: RuntimeInfo::Kubernetes {
             pod: name.to_owned(),
         },
-        token: format!("{name}/{uid}"),
+        runtime_handle: format!("{name}/{uid}"),
         // Pods are reached through the Service of the gateway.
         public_rpc_url: None,
         machine: None,
@@ -319,9 +319,9 @@ pub(super) fn instances(
         all.push(ListedInstance {
             instance: Instance {
                 node,
-                generation: 0,
+                spawn_attempt: 0,
                 info: RuntimeInfo::Kubernetes { pod: String::new() },
-                token: String::new(),
+                runtime_handle: String::new(),
                 public_rpc_url: None,
                 machine: None,
             },
@@ -339,7 +339,7 @@ pub(super) fn changes(before: Option<&Pod>, pod: &Pod, store: &str) -> Vec<Runti
         return Vec::new();
     };
     let mut changes = Vec::new();
-    let token = instance(pod, node.clone()).token;
+    let token = instance(pod, node.clone()).runtime_handle;
     let new_ends = ends(pod) - before.map_or(0, ends);
     if new_ends > 0 {
         // Of several ends between two reports only the last one is known.
@@ -349,7 +349,11 @@ pub(super) fn changes(before: Option<&Pod>, pod: &Pod, store: &str) -> Vec<Runti
         let earlier = || last.map_or_else(unseen, |end| exit(pod, end));
         let exit = process(pod).ended().unwrap_or_else(earlier);
         let node = node.clone();
-        changes.push(RuntimeChange::Ended { node, token, exit });
+        changes.push(RuntimeChange::Ended {
+            node,
+            runtime_handle: token,
+            exit,
+        });
     }
     let ran = before.is_some_and(|before| process(before) == Process::Runs);
     if process(pod) == Process::Runs && (!ran || new_ends > 0) {
@@ -363,7 +367,7 @@ pub(super) fn gone(last: &Pod) -> Option<RuntimeChange> {
     let node = node(last).filter(|_| !is_retired(last))?;
     let is_known = process(last).ended().is_some();
     (!is_known).then(|| RuntimeChange::Ended {
-        token: instance(last, node.clone()).token,
+        runtime_handle: instance(last, node.clone()).runtime_handle,
         node,
         exit: InstanceExit::Crash(CrashCause::Evicted),
     })

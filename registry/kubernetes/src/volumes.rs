@@ -171,7 +171,7 @@ pub(super) async fn expand(
     let Some(claim) = cluster.claim(&name).await? else {
         return Ok(None);
     };
-    let Some(size) = next_size(&claim, volume.size_bytes, limit, now)? else {
+    let Some(size) = next_size(&claim, volume.current_size_bytes, limit, now)? else {
         return Ok(None);
     };
     // With the version, a late request cannot lower what somebody else has requested since.

@@ -70,7 +70,7 @@ impl Inner {
 
     /// Adds the machine to an instance that one of these pods runs, where its zone is known.
     pub(super) fn locate(&self, found: &mut ListedInstance, pods: &[Pod]) {
-        let token = &found.instance.token;
+        let token = &found.instance.runtime_handle;
         let runs = |pod: &&Pod| token.split('/').next() == Some(identity(pod).0);
         let Some(name) = pods.iter().find(runs).and_then(machine) else {
             return;

@@ -271,7 +271,7 @@ pub trait Runtime: Send + Sync {
     fn spawn<'a>(&'a self, spec: &'a SpawnSpec) -> BoxFuture<'a, Result<Instance, RuntimeError>>;
 
     /// Finds a release that an operator names: the path of a program, or an image. Returns the name by which
-    /// [`SpawnSpec::release`] means exactly this one from now on.
+    /// [`SpawnSpec::program_path_or_image`] means exactly this one from now on.
     fn find_release<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<String, RuntimeError>>;
 
     /// Checks that a new node could be started now with this release (`None`: the configured one), as far as that can be

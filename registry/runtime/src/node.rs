@@ -84,7 +84,7 @@ pub fn settings_digest(environment: &[(String, String)], files: &[NodeFile]) -> 
 /// relies on.
 pub fn node_settings(spec: &SpawnSpec, configured: &[(String, String)]) -> Vec<(String, String)> {
     let mut required = vec![("DISK_FULL_EXIT_CODE".to_owned(), EXIT_DISK_FULL.to_string())];
-    if spec.archive {
+    if spec.is_archive_node {
         required.extend(ARCHIVE.map(|(name, value)| (name.to_owned(), value.to_owned())));
     }
     let mut settings = configured.to_vec();

@@ -27,10 +27,10 @@ use axolotl_registry::{
 };
 use axolotl_registry_core::{
     AuthoritySigner,
-    stored::{StoreWrite, StoredEpoch, StoredGenesis},
+    stored::{StoreWrite, StoredEpochState, StoredGenesis},
     types::{
         node::NodeRecord,
-        recovery_state::{BallotState, StoreProvenance},
+        recovery_state::{RecoveryBallotState, StoreProvenance},
     },
 };
 use axolotl_service::user_file;
@@ -80,7 +80,7 @@ impl Credentials<'_> {
                 file,
                 read_json::<AppointmentFile>(file)
                     .context("expected the file that `appoint` wrote")?
-                    .records
+                    .records_since_genesis
                     .unwrap_or_default(),
             ),
             _ => return Ok(Vec::new()),
@@ -169,7 +169,7 @@ fn check_authority(
         newest.ownership.as_deref(),
         appointment,
     );
-    match (authorities.genesis_key, authority) {
+    match (authorities.first_authority_key, authority) {
         (Some(_), None) if newest.charter().is_some() => bail!(
             "the appointment lacks approvals: it needs the owners of more than two thirds of the seats in epoch {} (`axolotl owner \
              appoint`), and any offline keys (`axolotl authority appoint`)",
@@ -204,7 +204,7 @@ pub fn set_aside_unused(data_dir: &Path, authority: PublicKey) -> anyhow::Result
         return Ok(());
     };
     let Some(start) = stored
-        .starts
+        .registry_starts
         .keys()
         .next_back()
         .filter(|_| stored.genesis.is_none())
@@ -285,9 +285,9 @@ fn adopt_by(
         .map(|(member, place)| NodeRecord::of_member(member, place))
         .collect();
     store.write(&StoreWrite::Nodes(records))?;
-    store.write(&StoreWrite::BallotState(BallotState {
+    store.write(&StoreWrite::BallotState(RecoveryBallotState {
         provenance: StoreProvenance::Adopted,
-        ..BallotState::default()
+        ..RecoveryBallotState::default()
     }))?;
     let record = document.first_epoch_record();
     let form = SignatureForm::short_if(document.axolotl().short_signatures);
@@ -348,7 +348,7 @@ pub fn adopt_restart(
     }
     for lost in &document.axolotl().validators {
         store.write(&StoreWrite::ForgetNode {
-            managed: lost.node_id.clone(),
+            managed_node_label: lost.node_id.clone(),
             node: Some(lost.node_id.clone()),
         })?;
     }
@@ -357,7 +357,7 @@ pub fn adopt_restart(
     store.write(&StoreWrite::Nodes(records.collect()))?;
     store.write(&StoreWrite::LearnedRecord {
         signed: Box::new(signed),
-        epoch: StoredEpoch {
+        epoch: StoredEpochState {
             in_force: number,
             pending: None,
         },
@@ -377,7 +377,7 @@ pub fn adopt_records(data_dir: &Path, records: Vec<SignedRecord>) -> anyhow::Res
         .into_iter()
         .filter(|signed| signed.record.number > known)
     {
-        let epoch = StoredEpoch {
+        let epoch = StoredEpochState {
             in_force: signed.record.number,
             pending: None,
         };
@@ -505,7 +505,7 @@ mod tests {
             last = EpochRecord {
                 number: Epoch(number),
                 kind: RecordKind::Planned,
-                succeeds: last.hash(&chain),
+                predecessor_hash: last.hash(&chain),
                 ..last
             };
             records.push(last.clone().sign(&chain, &authority));
@@ -529,7 +529,7 @@ mod tests {
         let store = Store::open(&store::directory(&data)).unwrap();
         let stored = store.load().unwrap();
         assert_eq!(stored.epoch.in_force, Epoch(4));
-        assert_eq!(stored.records.len(), 2);
+        assert_eq!(stored.epoch_records.len(), 2);
     }
 
     #[test]

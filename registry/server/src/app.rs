@@ -107,7 +107,7 @@ impl App {
         let setup = Setup {
             core: CoreSettings {
                 rules: ClusterRules {
-                    template_differences: differences,
+                    genesis_template_differences: differences,
                     ..config.rules.clone()
                 },
                 genesis: template,
@@ -148,7 +148,7 @@ impl App {
             runtime: Arc::clone(&runtime),
             changes: heard,
             scale_interval: config.scale_interval,
-            has_stored_lease: config.replica.is_some() && !config.rules.takes_lease,
+            has_stored_lease: config.replica.is_some() && !config.rules.uses_leadership_lease,
             signing: config.signing.clone(),
             alerts: config.alerts,
             started,

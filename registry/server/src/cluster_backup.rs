@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_common::{KeyPair, tokens::TokenKey};
+use axolotl_common::{KeyPair, tokens::TokenDerivationKey};
 use axolotl_registry::{
     authority::replace,
     replica::witness,
@@ -102,7 +102,7 @@ pub(crate) async fn open_store(config: &Config) -> anyhow::Result<Store> {
     let mut store = Store::open_any(&directory)?;
     if store.is_vacant()? {
         // Reading takes no token.
-        let tokens = TokenKey::derive(&KeyPair::generate());
+        let tokens = TokenDerivationKey::derive(&KeyPair::generate());
         let kubernetes = &config.kubernetes;
         let options = kubernetes.options(String::new(), String::new(), tokens, Vec::new());
         let found = read_backup(&options).await;

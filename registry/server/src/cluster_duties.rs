@@ -51,7 +51,7 @@ async fn keep_lease(
     if is_replica {
         lease.succeed(
             &registry
-                .with_core(|core, _| core.recovery().durable().starts.clone())
+                .with_core(|core, _| core.recovery().durable().registry_starts.clone())
                 .await?,
         );
     }

@@ -456,9 +456,9 @@ impl ServeArgs {
             ..Timings::PRODUCTION
         };
         ClusterRules {
-            min_nodes: self.min_nodes,
-            max_nodes: self.max_nodes,
-            target_nodes: self.target_nodes(),
+            min_validators: self.min_nodes,
+            max_validators: self.max_nodes,
+            default_target_validators: self.target_nodes(),
             spare_nodes: self.spare_nodes.into(),
             genesis_nodes: self.genesis_nodes,
             timings: timings.divided_by(self.test_timer_divisor),
@@ -469,7 +469,7 @@ impl ServeArgs {
                     Duration::ZERO
                 }
             },
-            recovery_trust: self.recovery_trust,
+            survivor_fault_model: self.recovery_trust,
             platform: match self.runtime {
                 RuntimeKind::Process => Platform::Processes,
                 RuntimeKind::Docker => Platform::Docker,
@@ -477,9 +477,9 @@ impl ServeArgs {
                 RuntimeKind::None => Platform::Machines,
             },
             open_registration: self.registration,
-            template_differences: None,
+            genesis_template_differences: None,
             exposes_plain_http: !self.bind_addr.is_loopback() && !self.tls.insecure_http,
-            approved_keys: self.approved_keys.iter().copied().collect(),
+            approved_validator_keys: self.approved_keys.iter().copied().collect(),
             replaced_data_ttl: self.keep_replaced,
             backups: self
                 .archiver
@@ -487,14 +487,14 @@ impl ServeArgs {
             zones: docker.zones(self.runtime),
             observers: self.observers.read(faults),
             node_disk_bytes: self.limits.node_disk,
-            shares_disk: match self.runtime {
+            nodes_share_disk: match self.runtime {
                 RuntimeKind::Process => true,
                 RuntimeKind::Docker => docker.engines.len() <= 1,
                 RuntimeKind::Kubernetes | RuntimeKind::None => false,
             },
             disk_forecast_window: self.limits.disk_forecast_window,
-            full_copies: self.limits.full_copies,
-            takes_lease: self.runtime == RuntimeKind::Kubernetes,
+            full_history_nodes: self.limits.full_copies,
+            uses_leadership_lease: self.runtime == RuntimeKind::Kubernetes,
         }
     }
 }

@@ -15,7 +15,7 @@ mod term;
 use std::{fs, sync::Arc, time::Duration};
 
 use anyhow::{Context, ensure};
-use axolotl_common::{PublicKey, registry_api::Halt};
+use axolotl_common::{PublicKey, registry_api::ChainHalt};
 use axolotl_registry::{
     authority::read_bearer_token,
     ca::Derived,
@@ -54,7 +54,7 @@ struct Replica {
     derived: Derived,
     tokens: AccessTokens,
     leadership: watch::Sender<Leadership>,
-    halt: watch::Sender<Option<Halt>>,
+    halt: watch::Sender<Option<ChainHalt>>,
     metrics: ReplicaMetrics,
 }
 

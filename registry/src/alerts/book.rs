@@ -69,10 +69,10 @@ impl Alert {
     /// Returns the section of the manual that says what to do, in the form that the Prometheus rules use.
     pub(super) fn runbook(&self) -> String {
         let alert = match (self.status, conditions::policy(&self.code)) {
-            (AlertStatus::Event, _) => conditions::event_policy(&self.code).alert,
-            (_, Some(policy)) => policy.alert,
+            (AlertStatus::Event, _) => conditions::event_policy(&self.code).prometheus_alert_name,
+            (_, Some(policy)) => policy.prometheus_alert_name,
             (_, None) => conditions::UNDECLARED
-                .alert
+                .prometheus_alert_name
                 .filter(|_| self.severity > Severity::Info),
         };
         alert.map_or("docs/codes.md".to_owned(), |alert| {
@@ -165,9 +165,10 @@ impl AlertBook {
     ) -> Vec<Alert> {
         for condition in conditions {
             // One that only fails a check is explained by others. It would also keep its own alert from firing later.
-            let is_quiet = condition.severity == Severity::Info && condition.fails.is_some();
+            let is_quiet = condition.severity == Severity::Info
+                && condition.first_failing_check_level.is_some();
             let (delay, alert) = (
-                Duration::from_secs(condition.delay_s),
+                Duration::from_secs(condition.alert_delay_s),
                 Alert::from(condition),
             );
             if is_quiet || alert.severity < self.least || alert.code == UNDELIVERED_WARNING {

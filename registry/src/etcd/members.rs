@@ -51,7 +51,7 @@ fn judge(members: &[wire::Member], named: &[String], probes: &Probes<'_>) -> Vec
             } else {
                 member.name.clone()
             },
-            url,
+            peer_url: url,
             is_voter: !member.is_learner,
             health: health(member, probes, sees_all),
         }
@@ -64,7 +64,7 @@ fn judge(members: &[wire::Member], named: &[String], probes: &Probes<'_>) -> Vec
         .take(named.len().saturating_sub(members.len()))
         .map(|url| EtcdMember {
             name: url.clone(),
-            url: url.clone(),
+            peer_url: url.clone(),
             is_voter: false,
             health: down("STORE_URL names it, but it is not in the cluster"),
         });

@@ -81,7 +81,7 @@ impl Actor {
             uid: self.uid,
             method: parts.method.to_string(),
             path: public_path(path),
-            body: is_shown.then(|| String::from_utf8_lossy(start).into_owned()),
+            body_prefix: is_shown.then(|| String::from_utf8_lossy(start).into_owned()),
         };
         Ok(api
             .registry

@@ -9,9 +9,9 @@ use axolotl_common::{
     crypto::random_bytes,
     error_chain,
     registry_api::{
-        ArchiveProgress, ArchiveReceipt, BLOCKS_PATH, BackupFailure, BackupSource, BackupSuccess,
-        CPU_PERCENT_RANGE, DEFAULT_CPU_PERCENT, DisownRequest, KnownArchive, Notice, Problem,
-        RegistryBackupRequest, SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER, SnapshotTicket,
+        ArchiveProgress, ArchiveProgressResponse, BLOCKS_PATH, BackupFailure, BackupSource,
+        BackupSuccess, CPU_PERCENT_RANGE, DEFAULT_CPU_PERCENT, DisownRequest, KnownArchive, Notice,
+        Problem, RegistryBackupRequest, SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER, SnapshotReadTicket,
     },
     tokens::ca_hash_in,
 };
@@ -338,7 +338,7 @@ async fn ask(
     access: &BackupAccess,
     urls: &[String],
     export: Export,
-    ticket: &SnapshotTicket,
+    ticket: &SnapshotReadTicket,
 ) -> Result<reqwest::Response, RequestFault> {
     let mut causes = Vec::new();
     for (index, url) in urls.iter().enumerate() {
@@ -361,7 +361,7 @@ async fn send_ticket(
     export: Export,
     trust: Trust,
     connect_timeout: Duration,
-    ticket: &SnapshotTicket,
+    ticket: &SnapshotReadTicket,
 ) -> reqwest::Result<reqwest::Response> {
     let builder = trusting(trust).no_proxy().redirect(Policy::none());
     let client = builder.connect_timeout(connect_timeout).build()?;
@@ -415,7 +415,7 @@ async fn accepted(
     post, path = "/backup/progress", operation_id = "backup_progress", tag = "operator", security(("admin" = [])),
     request_body = ArchiveProgress,
     responses(
-        (status = 200, body = ArchiveReceipt),
+        (status = 200, body = ArchiveProgressResponse),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 422, body = Problem, description = "the body is invalid"),
     )
@@ -423,17 +423,17 @@ async fn accepted(
 pub(super) async fn progress(
     State(api): State<Api>,
     call: OperatorCall,
-) -> Result<Json<ArchiveReceipt>, ApiError> {
+) -> Result<Json<ArchiveProgressResponse>, ApiError> {
     let report: ArchiveProgress = call.json()?;
     let receipt = api.registry.archive_progressed(report).await?;
     // Unreadable settings change the revision too, and the backup that follows names the fault.
     let settings = Arc::clone(&api.backups).settings().await.ok();
     // Key and appointment change only with a start, as the salt does.
-    let json = serde_json::to_vec(&(api.backups.salt, receipt.revision, settings));
+    let json = serde_json::to_vec(&(api.backups.salt, receipt.registry_backup_revision, settings));
     let json = Zeroizing::new(json.expect("plain data of ours is always JSON"));
     let revision = Hash::sha256(&json);
-    Ok(Json(ArchiveReceipt {
-        revision,
+    Ok(Json(ArchiveProgressResponse {
+        registry_backup_revision: revision,
         ..receipt
     }))
 }

@@ -6,7 +6,7 @@ use axolotl_common::{
     PublicKey, json,
     registry_api::{MAX_ANSWER_BYTES, MAX_BODY_BYTES, MAX_HISTORY_ANSWER_BYTES},
     signed_request::{HEADER_KEY, RequestSignature},
-    tokens::{HEADER_TOKEN, TokenId, TokenProof},
+    tokens::{HEADER_TOKEN, TokenId, TokenPossessionProof},
 };
 use axolotl_registry_core::VerifiedCaller;
 use axolotl_service::{
@@ -141,7 +141,7 @@ async fn arrived(request: Request, api: &Api, caller: Option<Caller>) -> Result<
 
 /// Returns the token that the signer of a request has proven to have. The signature was checked.
 fn proven_token(headers: &HeaderMap, api: &Api) -> Option<TokenId> {
-    let proof: TokenProof = text(headers, HEADER_TOKEN)?.parse().ok()?;
+    let proof: TokenPossessionProof = text(headers, HEADER_TOKEN)?.parse().ok()?;
     let signature = RequestSignature::from_headers(|name| text(headers, name)).ok()?;
     let is_valid = api.registry.token_key().accepts(&proof, &signature);
     is_valid.then_some(proof.id)
@@ -170,7 +170,7 @@ pub(super) fn verify(parts: &Parts, body: &[u8], api: &Api) -> Result<VerifiedCa
     }
     Ok(VerifiedCaller {
         key: signature.key,
-        counter: signature.counter,
+        request_counter: signature.anti_replay_counter,
     })
 }
 
@@ -403,7 +403,7 @@ impl Call {
 
         Ok(VerifiedCaller {
             key: signature.key,
-            counter: signature.counter,
+            request_counter: signature.anti_replay_counter,
         })
     }
 

@@ -189,7 +189,10 @@ pub(super) async fn answers(
     call.mutating()?;
     let signed = call.signed(&api)?;
     let answer: ControlAnswer = call.json()?;
-    let text = format!("recorded the response to directive {}", answer.number);
+    let text = format!(
+        "recorded the response to directive {}",
+        answer.directive_number
+    );
     api.registry
         .of_node(&signed.key)
         .call(move |core, at| core.nodes().answer_directive(at, signed, answer))

@@ -1,7 +1,7 @@
 //! Errors as problem documents.
 
 use axolotl_common::{
-    registry_api::{Notice, Problem, RefusalProof, problem},
+    registry_api::{Notice, Problem, SignedStopOrHoldOrder, problem},
     signed_request::RequestSignatureError,
 };
 use axolotl_registry_core::{
@@ -244,7 +244,7 @@ pub struct ApiError {
     status: StatusCode,
     kind: &'static str,
     notice: Notice,
-    proof: Option<Box<RefusalProof>>,
+    proof: Option<Box<SignedStopOrHoldOrder>>,
 }
 
 impl ApiError {

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use axolotl_common::{
     ProcessId,
-    registry_api::{HistoryLoss, HistoryOffer, HistoryWork, Notice, Problem, RelayedRequest},
+    registry_api::{
+        HistoryLoss, HistoryOffer, HistoryOfferResponse, Notice, Problem, RelayedBlockRequest,
+    },
 };
 use axum::{
     Json,
@@ -84,10 +86,13 @@ impl Relay {
     }
 
     /// Waits for the next request to a reader.
-    async fn next(&self, reader: ProcessId) -> RelayedRequest {
+    async fn next(&self, reader: ProcessId) -> RelayedBlockRequest {
         let take = |one: &mut Waiting| {
             let data = one.data.take_if(|_| one.reader == reader)?;
-            Some(RelayedRequest { id: one.id, data })
+            Some(RelayedBlockRequest {
+                id: one.id,
+                request_hex: data,
+            })
         };
         loop {
             let asked = self.asked.notified();
@@ -120,7 +125,7 @@ fn id_in(path: Result<Path<ProcessId>, PathRejection>) -> Result<ProcessId, Requ
     post, path = "/history/offers", operation_id = "offer_history", tag = "operator", security(("admin" = [])),
     request_body = HistoryOffer,
     responses(
-        (status = 200, body = HistoryWork),
+        (status = 200, body = HistoryOfferResponse),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 404, body = Problem, description = "the genesis is still forming"),
         (status = 422, body = Problem, description = "the body is invalid"),
@@ -129,9 +134,13 @@ fn id_in(path: Result<Path<ProcessId>, PathRejection>) -> Result<ProcessId, Requ
 pub(super) async fn offer(
     State(api): State<Api>,
     call: ReaderCall,
-) -> Result<Json<HistoryWork>, ApiError> {
+) -> Result<Json<HistoryOfferResponse>, ApiError> {
     let offer: HistoryOffer = call.json()?;
-    let (reader, holds, is_managed) = (offer.reader, offer.holds.clone(), call.is_managed);
+    let (reader, holds, is_managed) = (
+        offer.reader_process,
+        offer.offered_blocks.clone(),
+        call.is_managed,
+    );
     let work = api.registry.with_core(move |core, at| {
         core.views().genesis().ok_or(RequestFault::NoGenesis)?;
         core.history()
@@ -139,7 +148,7 @@ pub(super) async fn offer(
             .ok_or(RequestFault::Busy)
     });
     let mut work = work.await??;
-    if holds.is_some_and(|holds| !holds.intersection(&work.missing).is_empty()) {
+    if holds.is_some_and(|holds| !holds.intersection(&work.missing_blocks).is_empty()) {
         work.request = timeout(POLL_TIMEOUT, api.relay.next(reader)).await.ok();
     }
     Ok(Json(work))

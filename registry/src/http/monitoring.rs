@@ -1,6 +1,8 @@
 //! What happened before now: samples and incidents.
 
-use axolotl_common::registry_api::{IncidentsResponse, Problem, SampleRange, SamplesResponse};
+use axolotl_common::registry_api::{
+    IncidentsResponse, Problem, SampleTimeRange, TimeSeriesResponse,
+};
 use axum::{
     Json,
     extract::{Query, State, rejection::QueryRejection},
@@ -20,7 +22,7 @@ pub(super) struct SamplesQuery {
     /// The time to cover; `1h` by default.
     #[serde(default)]
     #[param(inline, required = false)]
-    range: SampleRange,
+    range: SampleTimeRange,
     /// Labels, separated by commas. The response has the first ten of them that are `available`; by default, of all nodes.
     nodes: Option<String>,
 }
@@ -32,7 +34,7 @@ pub(super) struct SamplesQuery {
 #[utoipa::path(
     get, path = "/samples", tag = "network", params(SamplesQuery),
     responses(
-        (status = 200, body = SamplesResponse),
+        (status = 200, body = TimeSeriesResponse),
         (status = 422, body = Problem, description = "unknown range"),
         (status = 401, body = Problem, description = "a read token is needed"),
     )
@@ -41,7 +43,7 @@ pub(super) async fn samples(
     State(api): State<Api>,
     _reader: ReadCall,
     query: Result<Query<SamplesQuery>, QueryRejection>,
-) -> Result<Json<SamplesResponse>, ApiError> {
+) -> Result<Json<TimeSeriesResponse>, ApiError> {
     let Query(query) = query.map_err(|rejection| RequestFault::BadQuery {
         detail: rejection.body_text(),
     })?;

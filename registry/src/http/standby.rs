@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use axolotl_common::registry_api::{Halt, MAX_ANSWER_BYTES, MAX_HISTORY_ANSWER_BYTES};
+use axolotl_common::registry_api::{ChainHalt, MAX_ANSWER_BYTES, MAX_HISTORY_ANSWER_BYTES};
 use axolotl_service::{
     bearer::BearerToken,
     http_client::{is_loopback, root_cause},
@@ -58,7 +58,7 @@ pub struct Forwarder {
     /// Who is active.
     pub leadership: watch::Receiver<Leadership>,
     /// What the [lookout](crate::replica::lookout) has found.
-    pub halt: watch::Receiver<Option<Halt>>,
+    pub halt: watch::Receiver<Option<ChainHalt>>,
     /// The standby's own metrics.
     pub metrics: ReplicaMetrics,
     /// Also lets a caller read the metrics.
@@ -84,7 +84,7 @@ pub fn router(forwarder: Forwarder) -> Router {
 /// Returns the URL of the active replica.
 fn active(
     leadership: &Leadership,
-    halt: &watch::Receiver<Option<Halt>>,
+    halt: &watch::Receiver<Option<ChainHalt>>,
 ) -> Result<Url, RequestFault> {
     let cause = match leadership {
         Leadership::Other(url, _) => return Ok(url.clone()),

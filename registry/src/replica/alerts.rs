@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use axolotl_common::registry_api::Halt;
+use axolotl_common::registry_api::ChainHalt;
 use axolotl_registry_core::features::health::conditions::{ChainFault, raise};
 use tokio::{
     sync::{mpsc, watch},
@@ -21,7 +21,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 pub async fn run(
     settings: AlertSettings,
     leadership: watch::Receiver<Leadership>,
-    halt: watch::Receiver<Option<Halt>>,
+    halt: watch::Receiver<Option<ChainHalt>>,
 ) {
     let mut book = AlertBook::new(settings.least).divided_by(settings.timer_divisor);
     let sender = match Sender::new(settings) {

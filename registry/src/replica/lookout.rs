@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use axolotl_common::{
     NodeId, Zone,
-    registry_api::{Halt, NodeSelfStatus, Notice, Role, StatusResponse},
+    registry_api::{ChainHalt, NodeSelfStatus, Notice, Role, StatusResponse},
 };
 use axolotl_registry_core::types::remedy::HaltRemedy;
 use axolotl_service::{
@@ -67,7 +67,7 @@ impl KnownNodes {
     fn remedy(&self, witness: &NodeSelfStatus, own: &Url) -> HaltRemedy {
         let reached = Vec::from_iter(
             witness
-                .reachable
+                .reachable_peers
                 .iter()
                 .chain([&witness.public_key])
                 .map(|key| key.peer_id()),
@@ -108,7 +108,7 @@ pub struct Lookout {
     /// Who is active.
     pub leadership: watch::Receiver<Leadership>,
     /// A halt that was found without an active replica, until blocks resume.
-    pub halt: watch::Sender<Option<Halt>>,
+    pub halt: watch::Sender<Option<ChainHalt>>,
 }
 
 impl Lookout {
@@ -162,7 +162,7 @@ impl Lookout {
         };
         self.halt.send_modify(|halt| match witness.halted.clone() {
             Some(found) => {
-                *halt = Some(Halt {
+                *halt = Some(ChainHalt {
                     advice: Some(Notice::from(&known.remedy(&witness, &self.own))),
                     ..*found
                 });

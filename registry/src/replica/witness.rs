@@ -1,4 +1,4 @@
-//! A replica's [`Witness`], in its data directory and so outside etcd and etcd's snapshots.
+//! A replica's [`StoreWitness`], in its data directory and so outside etcd and etcd's snapshots.
 
 use std::{
     fs::{self, File, TryLockError},
@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use axolotl_registry_core::kernel::failover::{StorePosition, StoreRollback, Witness};
+use axolotl_registry_core::kernel::failover::{StorePosition, StoreRollback, StoreWitness};
 use parking_lot::Mutex;
 
 use crate::{
@@ -53,7 +53,7 @@ pub struct WitnessFile(Arc<Inner>);
 struct Inner {
     path: PathBuf,
     /// With the position that the file holds, once this process has written it.
-    witness: Mutex<(Witness, Option<StorePosition>)>,
+    witness: Mutex<(StoreWitness, Option<StorePosition>)>,
     _lock: File,
 }
 
@@ -72,7 +72,7 @@ impl WitnessFile {
         })?;
         let witness = match fs::read(&path) {
             Ok(text) => serde_json::from_slice(&text).map_err(|error| unreadable(error.into()))?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Witness::default(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => StoreWitness::default(),
             Err(error) => return Err(unreadable(error)),
         };
         Ok(Self(Arc::new(Inner {
@@ -97,7 +97,7 @@ impl WitnessFile {
     }
 
     /// Returns what the replica has seen.
-    pub fn get(&self) -> Witness {
+    pub fn get(&self) -> StoreWitness {
         self.0.witness.lock().0
     }
 }

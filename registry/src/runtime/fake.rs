@@ -65,13 +65,17 @@ impl FakeRuntime {
     pub async fn end(&self, node: &NodeId, exit: InstanceExit) {
         let ended = self.inner.lock().running.remove(node);
         if let Some(instance) = ended {
-            let (node, token) = (instance.node.clone(), instance.token.clone());
+            let (node, token) = (instance.node.clone(), instance.runtime_handle.clone());
             let trace = (instance, exit.clone());
             self.inner.lock().ended.insert(node.clone(), trace);
             // A receiver that is gone was killed together with its registry.
             let _ = self
                 .changes
-                .send(RuntimeChange::Ended { node, token, exit })
+                .send(RuntimeChange::Ended {
+                    node,
+                    runtime_handle: token,
+                    exit,
+                })
                 .await;
         }
     }
@@ -103,11 +107,11 @@ impl Runtime for FakeRuntime {
         inner.next_pid += 1;
         let instance = Instance {
             node: spec.node.clone(),
-            generation: spec.generation,
+            spawn_attempt: spec.spawn_attempt,
             info: RuntimeInfo::Process {
                 pid: inner.next_pid,
             },
-            token: inner.next_pid.to_string(),
+            runtime_handle: inner.next_pid.to_string(),
             public_rpc_url: None,
             machine: None,
         };

@@ -35,7 +35,7 @@ use std::{
 use axolotl_common::{
     NodeId,
     registry_api::RuntimeInfo,
-    tokens::{TokenId, TokenKey},
+    tokens::{TokenDerivationKey, TokenId},
 };
 use axolotl_service::{
     log_files::{self, LOG_INTERVAL, MAX_LOG_BYTES},
@@ -93,7 +93,7 @@ pub struct ProcessOptions {
     /// URL at which children reach this registry.
     pub registry_url: String,
     /// Derives the token of each child.
-    pub tokens: TokenKey,
+    pub tokens: TokenDerivationKey,
     /// Limits of each child.
     pub limits: ProcessLimits,
     /// Further environment of children.
@@ -140,7 +140,7 @@ fn token(pid: u32, start_time: u64) -> String {
 
 /// Returns the start time in a [`token`].
 fn start_time_of(instance: &Instance) -> u64 {
-    let (_, start_time) = instance.token.split_once('/').unwrap_or_default();
+    let (_, start_time) = instance.runtime_handle.split_once('/').unwrap_or_default();
     start_time.parse().unwrap_or(0)
 }
 
@@ -240,7 +240,7 @@ impl ProcessRuntime {
         let marker = Marker {
             store: options.store_id.clone(),
             node: spec.node.clone(),
-            generation: spec.generation,
+            generation: spec.spawn_attempt,
         };
         let adopted = home.join(ADOPTED_FILE);
         if let Some((pid, start_time)) = data::holder(&data) {
@@ -250,7 +250,7 @@ impl ProcessRuntime {
             }
         }
         remove_if_there(&adopted).map_err(at(&adopted))?;
-        let release = spec.release.as_deref().map(Path::new);
+        let release = spec.program_path_or_image.as_deref().map(Path::new);
         let binary = self.binary(release)?;
         for dir in [&data, &logs] {
             fs::DirBuilder::new()
@@ -264,7 +264,7 @@ impl ProcessRuntime {
         let ports = Ports::choose(
             kept,
             options.ports,
-            spec.number,
+            spec.node_number,
             options.host,
             &self.ports_of_others(&spec.node),
         )?;
@@ -302,7 +302,7 @@ impl ProcessRuntime {
             .env(marker::DIGEST, options.digest())
             .env(MARKER, marker.to_string())
             .env("NODE_ID", spec.node.as_str())
-            .env("IS_LEADER", spec.leader.to_string())
+            .env("IS_LEADER", spec.is_first_genesis_validator.to_string())
             .env("ROLE", spec.role())
             .env("PORT", ports.p2p.to_string())
             .env("HTTP_PORT", ports.http.to_string())
@@ -317,7 +317,7 @@ impl ProcessRuntime {
             .stdout(out)
             .stderr(err)
             .process_group(0);
-        let started = options.limits.spawn(&mut command, spec.number);
+        let started = options.limits.spawn(&mut command, spec.node_number);
         let mut child = started.map_err(|source| self.unusable(release, source))?;
         let pid = child.id().unwrap_or_default();
         // 0 when it has ended already: its exit is seen below.
@@ -349,9 +349,9 @@ impl ProcessRuntime {
         let address = ports.map(|ports| SocketAddr::new(self.0.options.host, ports.rpc));
         Instance {
             node: marker.node.clone(),
-            generation: marker.generation,
+            spawn_attempt: marker.generation,
             info: RuntimeInfo::Process { pid },
-            token: token(pid, start_time),
+            runtime_handle: token(pid, start_time),
             public_rpc_url: address.map(|address| format!("http://{address}")),
             machine: None,
         }
@@ -367,7 +367,7 @@ impl ProcessRuntime {
         self.0.watched.lock().remove(&pid);
         let ended = RuntimeChange::Ended {
             node: watched.instance.node,
-            token: watched.instance.token,
+            runtime_handle: watched.instance.runtime_handle,
             exit: match watched.starved.is_cancelled() {
                 true => InstanceExit::Crash(CrashCause::OutOfMemory),
                 false => exit,
@@ -458,7 +458,7 @@ impl ProcessRuntime {
                 ended: None,
             })
             .collect();
-        all.sort_by_key(|found| std::cmp::Reverse(found.instance.generation));
+        all.sort_by_key(|found| std::cmp::Reverse(found.instance.spawn_attempt));
         for node in with_data {
             if !all.iter().any(|found| found.instance.node == node) {
                 all.push(ListedInstance {
@@ -466,9 +466,9 @@ impl ProcessRuntime {
                     origin: InstanceOrigin::Registry,
                     instance: Instance {
                         node,
-                        generation: 0,
+                        spawn_attempt: 0,
                         info: RuntimeInfo::Process { pid: 0 },
-                        token: String::new(),
+                        runtime_handle: String::new(),
                         public_rpc_url: None,
                         machine: None,
                     },

@@ -2,7 +2,7 @@
 
 use axolotl_common::{
     Appointment, Hash, KeyPair, NodeId, Signature,
-    registry_api::{ArchiveProgress, ArchiveReceipt, SnapshotTicket},
+    registry_api::{ArchiveProgress, ArchiveProgressResponse, SnapshotReadTicket},
 };
 use axolotl_registry_core::{AuthoritySigner, CallError, types::refusal::CallRefusal};
 
@@ -43,7 +43,7 @@ impl Registry {
         label: NodeId,
         blocks: bool,
         cpu_percent: u8,
-    ) -> Result<(Vec<String>, Result<SnapshotTicket, SigningFault>), ServiceError> {
+    ) -> Result<(Vec<String>, Result<SnapshotReadTicket, SigningFault>), ServiceError> {
         let issued = self.run(move |owned, outside| {
             owned.last_ticket_ms = next_ticket_ms(owned.last_ticket_ms, outside.at().wall_ms);
             let (core, settings) = (&owned.core, owned.core.settings());
@@ -52,12 +52,12 @@ impl Registry {
             let Some((node, urls)) = core.views().backup_endpoint(&label) else {
                 return Err(CallError::from(CallRefusal::NoSuchNode { node: label }).into());
             };
-            let mut ticket = SnapshotTicket {
-                genesis: chain.document.hash(),
+            let mut ticket = SnapshotReadTicket {
+                genesis_hash: chain.document.hash(),
                 node,
                 issued_ms: owned.last_ticket_ms,
-                blocks,
-                cpu_percent,
+                includes_old_blocks: blocks,
+                max_cpu_percent: cpu_percent,
                 appointment: settings.appointment.clone(),
                 signature: Signature::MISSING,
             };
@@ -69,7 +69,7 @@ impl Registry {
             return Ok((urls, Ok(ticket)));
         };
         let signature = command.sign(&ticket.sign_bytes()).await;
-        let ticket = signature.map(|signature| SnapshotTicket {
+        let ticket = signature.map(|signature| SnapshotReadTicket {
             signature,
             ..ticket
         });
@@ -80,7 +80,7 @@ impl Registry {
     pub async fn archive_progressed(
         &self,
         progress: ArchiveProgress,
-    ) -> Result<ArchiveReceipt, ServiceError> {
+    ) -> Result<ArchiveProgressResponse, ServiceError> {
         self.run(move |owned, outside| {
             let outcome = owned
                 .core

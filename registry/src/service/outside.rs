@@ -13,7 +13,7 @@ use std::{
 use axolotl_common::{
     PublicKey,
     registry_api::NodeState,
-    tokens::{TokenId, TokenKey},
+    tokens::{TokenDerivationKey, TokenId},
 };
 use axolotl_large_genesis::staged;
 use axolotl_registry_core::check_access;
@@ -34,7 +34,7 @@ use crate::{
 
 /// State that is used without the lock.
 pub(super) struct Outside {
-    pub(super) token_key: TokenKey,
+    pub(super) token_key: TokenDerivationKey,
     /// Names the token of the readers that this process starts. No node may register with it, since no store knows it.
     pub(super) reader_token: TokenId,
     /// What signs for the authority, if its key is not in this process.

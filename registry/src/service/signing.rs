@@ -8,7 +8,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 use axolotl_common::{
     ProcessId, PublicKey, Signature,
     registry_api::{
-        Notice, RefusalProof, RegisterResponse, SignedDirective, hold_sign_bytes,
+        Notice, RegisterResponse, SignedDirective, SignedStopOrHoldOrder, hold_sign_bytes,
         refusal_sign_bytes,
     },
 };
@@ -110,7 +110,7 @@ impl Registry {
                 Err(CallError::OtherProcess { refusal, proof }.into())
             }
             Ok(mut response) => {
-                if let Some(hold) = &mut response.hold {
+                if let Some(hold) = &mut response.order_not_to_vote {
                     self.sign_hold(hold, key, process).await?;
                 }
                 Ok(response)
@@ -122,7 +122,7 @@ impl Registry {
     /// Adds the authority's signature to a hold, where the core could not sign it.
     pub(super) async fn sign_hold(
         &self,
-        hold: &mut RefusalProof,
+        hold: &mut SignedStopOrHoldOrder,
         key: PublicKey,
         process: ProcessId,
     ) -> Result<(), ServiceError> {

@@ -8,8 +8,8 @@ use std::{
 };
 
 use axolotl_common::{
-    KeyPair, NodeId, ProcessId, QuorumRule, Versions, VolumeId,
-    genesis::{GenesisDocument, GenesisTemplate, Timing},
+    KeyPair, NodeId, ProcessId, QuorumRule, SupportedVersions, VolumeId,
+    genesis::{ConsensusTiming, GenesisDocument, GenesisTemplate},
     registry_api::{NodeState, RegisterRequest, Role, RuntimeInfo},
 };
 use axolotl_registry_core::{
@@ -37,17 +37,17 @@ fn key(i: u8) -> KeyPair {
 fn setup(dir: &Path, genesis_nodes: usize) -> Setup {
     let rules = ClusterRules {
         open_registration: true,
-        approved_keys: (1..=20).map(|i| key(i).public()).collect(),
+        approved_validator_keys: (1..=20).map(|i| key(i).public()).collect(),
         ..ClusterRules::for_validators(genesis_nodes)
     };
     Setup {
         core: CoreSettings {
             rules,
-            genesis: GenesisTemplate::development(&Timing::default()),
+            genesis: GenesisTemplate::development(&ConsensusTiming::default()),
             authority: key(99).into(),
             appointment: None,
         },
-        token_key: TokenKey::derive(&key(99)),
+        token_key: TokenDerivationKey::derive(&key(99)),
         signing: None,
         shared_token_file: None,
         join_token_file: dir.join("join_token"),
@@ -59,7 +59,7 @@ fn setup(dir: &Path, genesis_nodes: usize) -> Setup {
 fn request(i: u8) -> RegisterRequest {
     RegisterRequest {
         node_id: Some(NodeId::numbered(i.into())),
-        is_leader: i == 1,
+        wants_first_seat: i == 1,
         role: Role::Validator,
         volume_id: VolumeId([i; 16]),
         incarnation: 1,
@@ -71,7 +71,7 @@ fn request(i: u8) -> RegisterRequest {
         rpc_url: format!("http://node{i}:8545"),
         version: String::new(),
         zone: None,
-        versions: Versions::default(),
+        versions: SupportedVersions::default(),
     }
 }
 
@@ -107,7 +107,7 @@ async fn form(dir: &Path, fail_at: u64) -> (Option<axolotl_common::Hash>, bool) 
     for i in 1..=4 {
         let signed = VerifiedCaller {
             key: key(i).public(),
-            counter: wall_ms() + u64::from(i),
+            request_counter: wall_ms() + u64::from(i),
         };
         match registry.register(signed, None, request(i)).await {
             Ok(answer) => {
@@ -269,7 +269,7 @@ async fn the_runtime_is_known_before_its_first_listing() {
     let lacks_runtime = async || {
         let readiness = registry.status().await.unwrap().readiness;
         readiness
-            .refused
+            .refused_operations
             .values()
             .any(|why| why.code == "no_runtime")
     };
@@ -421,11 +421,11 @@ fn given(i: u64, ended: Option<InstanceExit>) -> ListedInstance {
     ListedInstance {
         instance: Instance {
             node: NodeId::numbered(i),
-            generation: 0,
+            spawn_attempt: 0,
             info: RuntimeInfo::Docker {
                 container: format!("node{i}"),
             },
-            token: i.to_string(),
+            runtime_handle: i.to_string(),
             public_rpc_url: None,
             machine: None,
         },
@@ -448,7 +448,7 @@ async fn a_running_node_of_a_lost_store_prevents_a_genesis_before_it_calls() {
     for i in 1..=3 {
         let signed = VerifiedCaller {
             key: key(i).public(),
-            counter: wall_ms() + u64::from(i),
+            request_counter: wall_ms() + u64::from(i),
         };
         registry.register(signed, None, request(i)).await.unwrap();
     }
@@ -471,7 +471,7 @@ async fn containers_that_a_compose_file_is_to_make_are_waited_for() {
     for i in 1..=3 {
         let signed = VerifiedCaller {
             key: key(i).public(),
-            counter: wall_ms() + u64::from(i),
+            request_counter: wall_ms() + u64::from(i),
         };
         registry.register(signed, None, request(i)).await.unwrap();
     }
@@ -527,7 +527,7 @@ async fn the_address_on_the_host_has_the_scheme_that_the_node_speaks() {
     for (i, own) in [(1, "http://node1:8545"), (2, "https://node2:8545")] {
         let signed = VerifiedCaller {
             key: key(i).public(),
-            counter: wall_ms() + u64::from(i),
+            request_counter: wall_ms() + u64::from(i),
         };
         let rpc_url = own.to_owned();
         let request = RegisterRequest {
@@ -548,9 +548,9 @@ async fn what_a_newer_store_made_is_left_alone() {
     let found = || ListedInstance {
         instance: Instance {
             node: NodeId::numbered(9),
-            generation: 1,
+            spawn_attempt: 1,
             info: RuntimeInfo::Process { pid: 1 },
-            token: "1/1".to_owned(),
+            runtime_handle: "1/1".to_owned(),
             public_rpc_url: None,
             machine: None,
         },
@@ -589,7 +589,7 @@ async fn steps_of_the_recovery_are_skipped_only_without_inputs_and_with_all_node
 
     let signed = VerifiedCaller {
         key: key(1).public(),
-        counter: wall_ms(),
+        request_counter: wall_ms(),
     };
     registry.register(signed, None, request(1)).await.unwrap();
     settle().await;

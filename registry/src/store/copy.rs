@@ -8,8 +8,8 @@ use std::{collections::BTreeMap, path::Path};
 
 use axolotl_common::{Appointment, PublicKey};
 use axolotl_registry_core::{
-    stored::StartRecord,
-    types::recovery_state::{BallotState, StoreProvenance},
+    stored::StoredRegistryStart,
+    types::recovery_state::{RecoveryBallotState, StoreProvenance},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -69,10 +69,10 @@ impl Store {
     /// When the store fails.
     pub fn copy(&self) -> Result<StoreCopy, StoreError> {
         let mut content = self.content()?;
-        let starts = self.all(Table::Starts, StartRecord::start)?;
+        let starts = self.all(Table::Starts, StoredRegistryStart::start)?;
         if let Some(newest) = starts.into_keys().next_back() {
             content.remove(Table::Starts, start_key(newest));
-            if let Some(ledger) = self.get_meta::<BallotState>(LEDGER)? {
+            if let Some(ledger) = self.get_meta::<RecoveryBallotState>(LEDGER)? {
                 content.put_meta(LEDGER, &ledger.without_start(newest));
             }
         }
@@ -115,7 +115,7 @@ impl Store {
     pub fn fill(&mut self, copy: &StoreCopy) -> Result<(), StoreError> {
         copy.check_format()?;
         let mut content = Batch::default();
-        let (mut has_chain, mut ledger) = (false, BallotState::default());
+        let (mut has_chain, mut ledger) = (false, RecoveryBallotState::default());
         for (name, entries) in &copy.trees {
             let unknown = || StoreError::UnknownEntry { tree: name.clone() };
             let table: Table = name.parse().map_err(|_| unknown())?;

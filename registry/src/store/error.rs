@@ -3,7 +3,7 @@
 use std::{io, path::PathBuf};
 
 use axolotl_files::FileError;
-use axolotl_registry_core::stored::WriteRefusal;
+use axolotl_registry_core::stored::StoreWriteRefusal;
 
 use super::{FORMAT, migration::FIRST_FORMAT};
 use crate::{etcd::EtcdError, replica::witness::WitnessError};
@@ -108,7 +108,7 @@ pub enum StoreError {
     },
     /// The store refuses a write.
     #[error(transparent)]
-    Refused(#[from] WriteRefusal),
+    Refused(#[from] StoreWriteRefusal),
     /// A test asked for this failure.
     #[error("write {0} failed because a test asked for it")]
     Injected(u64),

@@ -3,7 +3,7 @@
 //! Only `nodes` and `managed` differ. They change in one transaction with the version, so a crash leaves either format intact.
 
 use axolotl_registry_core::{
-    instance::ManagedRecord,
+    instance::StoredManagedNode,
     reason::{DeliberateStop, RemovalReason},
     types::node::NodeRecord,
 };
@@ -30,7 +30,7 @@ pub(super) fn migrate(store: &mut Store) -> Result<(), StoreError> {
     convert_table::<NodeRecord>(store, Table::Nodes, &mut batch, |fields| {
         convert_node(fields, is_managed);
     })?;
-    convert_table::<ManagedRecord>(store, Table::Managed, &mut batch, convert_managed)?;
+    convert_table::<StoredManagedNode>(store, Table::Managed, &mut batch, convert_managed)?;
     batch.put_meta("format", &FORMAT);
     store.commit(batch)?;
     tracing::info!(from = FIRST_FORMAT, to = FORMAT, "migrated the store");

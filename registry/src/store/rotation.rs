@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use axolotl_common::{
     Appointment, Epoch, PublicKey, crypto::random_bytes, genesis::GenesisError, tokens::TokenId,
 };
-use axolotl_registry_core::{kernel::failover::Witness, stored::StoreContents};
+use axolotl_registry_core::{kernel::failover::StoreWitness, stored::StoreContents};
 
 use super::{
     APPOINTMENT, LEASE, Store, StoreError,
@@ -77,7 +77,7 @@ pub fn rotate(
     store: &mut Store,
     new: &Appointment,
     installed: &Installed,
-    witness: &Witness,
+    witness: &StoreWitness,
 ) -> Result<bool, RotationError> {
     let Some(mut batch) = prepare(store, new, installed)? else {
         return Ok(false);
@@ -105,7 +105,7 @@ fn prepare(
     let genesis = stored.genesis.as_ref().ok_or(RotationError::NoChain)?;
     let document = genesis.read()?;
     let authorities = document.axolotl().authorities();
-    let in_force = stored.records.get(&stored.epoch.in_force);
+    let in_force = stored.epoch_records.get(&stored.epoch.in_force);
     let owners = in_force
         .unwrap_or(&genesis.record)
         .record
@@ -122,7 +122,7 @@ fn prepare(
     let shared = store.appointment()?;
     let own = installed.appointment.as_deref();
     let known: Vec<&Appointment> = stored
-        .records
+        .epoch_records
         .values()
         .filter_map(|signed| signed.appointment.as_deref())
         .chain(shared.as_deref())
@@ -134,7 +134,7 @@ fn prepare(
         known
             .iter()
             .map(|old| old.key)
-            .chain(authorities.genesis_key)
+            .chain(authorities.first_authority_key)
             .chain(stored.authority),
     );
     if let Some(key) = installed
@@ -174,7 +174,7 @@ fn changes(stored: &StoreContents, new: &Appointment, retired: &BTreeSet<PublicK
     // The secret of an imported join token would outlive the key.
     batch.put_meta("join_token", &TokenId::Issued(random_bytes()));
     for unused in stored
-        .tokens
+        .validator_tokens
         .values()
         .filter(|token| token.used_by.is_none())
     {

@@ -63,7 +63,7 @@ impl Head {
 
     pub(crate) fn position(&self, cluster: u64, last_write: Revision) -> StorePosition {
         StorePosition {
-            cluster,
+            etcd_cluster_id: cluster,
             created_ms: self.created_ms,
             last_write,
             has_chain: self.has_chain,

@@ -9,8 +9,8 @@ use axolotl_common::{
     recovery::{RegistryStart, StartId},
 };
 use axolotl_registry_core::{
-    stored::{StoredEpoch, WriteRefusal},
-    types::recovery_state::{BallotState, RecoveryIntent},
+    stored::{StoreWriteRefusal, StoredEpochState},
+    types::recovery_state::{RecoveryBallotState, RecoveryIntent},
 };
 
 use super::*;
@@ -44,7 +44,7 @@ pub(super) fn once_closed<T>(
 }
 
 /// Writes down a start as the core does.
-fn begin_start(store: &mut Store, id: StartId, at_ms: u64) -> StartRecord {
+fn begin_start(store: &mut Store, id: StartId, at_ms: u64) -> StoredRegistryStart {
     let start = store.load().unwrap().next_start(id, at_ms);
     store.write(&StoreWrite::Start(start.clone())).unwrap();
     start
@@ -71,7 +71,7 @@ fn an_opening_that_was_cut_short_loses_nothing() {
     for (starts, length) in [0, 9, 100, 0].into_iter().enumerate() {
         let mut store = Store::open(dir.path()).unwrap_or_else(|error| panic!("{error}"));
         assert!(!unfinished.exists());
-        assert_eq!(store.load().unwrap().starts.len(), starts);
+        assert_eq!(store.load().unwrap().registry_starts.len(), starts);
         begin_start(&mut store, StartId([starts as u8; 16]), 5);
         std::fs::write(&unfinished, vec![1; length]).unwrap();
         assert!(Store::open(dir.path()).is_err());
@@ -92,7 +92,7 @@ fn starts_count_up_and_a_second_process_is_refused() {
         assert!(Store::open(dir.path()).is_err());
     }
     let store = Store::open(dir.path()).unwrap();
-    assert_eq!(store.load().unwrap().starts.len(), 3);
+    assert_eq!(store.load().unwrap().registry_starts.len(), 3);
     assert_eq!(store.store_id().unwrap().len(), 16);
 }
 
@@ -104,7 +104,9 @@ fn the_authority_is_written_once() {
     store.write(&StoreWrite::Authority(one)).unwrap();
     assert!(matches!(
         store.write(&StoreWrite::Authority(two)),
-        Err(StoreError::Refused(WriteRefusal::WrittenOnce("authority")))
+        Err(StoreError::Refused(StoreWriteRefusal::WrittenOnce(
+            "authority"
+        )))
     ));
     assert_eq!(store.authority().unwrap(), Some(one));
 }
@@ -123,19 +125,19 @@ fn another_format_is_refused() {
 
 fn start(counter: u64, id: u8) -> RegistryStart {
     RegistryStart {
-        counter,
+        start_number: counter,
         id: StartId([id; 16]),
     }
 }
 
-fn ledger(ballot: Ballot) -> BallotState {
-    BallotState::default().with_intent(RecoveryIntent {
+fn ledger(ballot: Ballot) -> RecoveryBallotState {
+    RecoveryBallotState::default().with_intent(RecoveryIntent {
         ballot,
         epoch: Epoch(0),
         has_ordered_seal: false,
         is_counting_unsealed: false,
         trusts_survivors: false,
-        forced: false,
+        accepts_block_loss: false,
         take_over: false,
     })
 }
@@ -146,7 +148,7 @@ fn a_recovery_record_is_written_once_and_under_the_newest_ballot_only() {
     let mut store = Store::open(dir.path()).unwrap();
     let chain = ChainRef {
         id: ChainId(7),
-        genesis: Hash([7; 32]),
+        genesis_hash: Hash([7; 32]),
     };
     let record = |number| {
         let record = EpochRecord {
@@ -155,7 +157,7 @@ fn a_recovery_record_is_written_once_and_under_the_newest_ballot_only() {
         };
         record.sign(&chain, &KeyPair::from_seed(&[9; 32]))
     };
-    let epoch = |number| StoredEpoch {
+    let epoch = |number| StoredEpochState {
         in_force: Epoch(0),
         pending: Some(Epoch(number)),
     };
@@ -179,11 +181,11 @@ fn a_recovery_record_is_written_once_and_under_the_newest_ballot_only() {
     assert!(
         matches!(
             refused,
-            Err(StoreError::Refused(WriteRefusal::OldBallot(_)))
+            Err(StoreError::Refused(StoreWriteRefusal::OldBallot(_)))
         ),
         "{refused:?}"
     );
-    assert!(store.load().unwrap().records.is_empty());
+    assert!(store.load().unwrap().epoch_records.is_empty());
     assert!(store.load().unwrap().ballot_state.intent.is_some());
     store.write(&recovered(new)).unwrap();
     let stored = store.load().unwrap();
@@ -196,7 +198,9 @@ fn a_recovery_record_is_written_once_and_under_the_newest_ballot_only() {
     assert!(
         matches!(
             again,
-            Err(StoreError::Refused(WriteRefusal::WrittenOnce("records")))
+            Err(StoreError::Refused(StoreWriteRefusal::WrittenOnce(
+                "records"
+            )))
         ),
         "{again:?}"
     );
@@ -213,18 +217,18 @@ fn starts_that_were_taken_over_from_stand_beside_the_own_ones() {
         start: added[1],
         attempt: 1,
     };
-    let starts = added.map(|start| StartRecord {
-        counter: start.counter,
+    let starts = added.map(|start| StoredRegistryStart {
+        counter: start.start_number,
         id: start.id,
         at_ms: 6,
     });
     let taken = StoreWrite::TakeOver {
-        starts: starts.to_vec(),
+        new_registry_starts: starts.to_vec(),
         ballot_state: ledger(next),
     };
     store.write(&taken).unwrap();
     let memory = store.load().unwrap().recovery();
-    assert_eq!(memory.starts, [own, added[0], added[1]]);
+    assert_eq!(memory.registry_starts, [own, added[0], added[1]]);
     assert_eq!(memory.ballot_state.newest(), Some(next));
     assert_eq!(begin_start(&mut store, StartId([4; 16]), 7).counter, 3);
 }
@@ -251,7 +255,7 @@ fn a_store_opens_right_after_it_was_closed() {
     let dir = tempfile::tempdir_in("/dev/shm").unwrap();
     for number in 0..100 {
         let mut store = Store::open(dir.path()).unwrap();
-        assert_eq!(store.load().unwrap().highest_number, number);
+        assert_eq!(store.load().unwrap().highest_node_number, number);
         store.write(&StoreWrite::HighestNumber(number + 1)).unwrap();
     }
 }

@@ -2,8 +2,8 @@
 
 use axolotl_common::{SignedRecord, recovery::RegistryStart};
 use axolotl_registry_core::{
-    stored::{StoreWrite, WriteRefusal},
-    types::{node::NodeRecord, recovery_state::BallotState},
+    stored::{StoreWrite, StoreWriteRefusal},
+    types::{node::NodeRecord, recovery_state::RecoveryBallotState},
 };
 
 use super::{
@@ -16,7 +16,7 @@ use super::{
 pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<Batch, StoreError> {
     let mut batch = Batch::default();
     let once = |table, key: &[u8], name| match store.backend.get(table, key)? {
-        Some(_) => Err(StoreError::from(WriteRefusal::WrittenOnce(name))),
+        Some(_) => Err(StoreError::from(StoreWriteRefusal::WrittenOnce(name))),
         None => Ok(()),
     };
     match write {
@@ -41,7 +41,10 @@ pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<Batch, Stor
                 batch.put(Table::Managed, record.label.as_str(), record);
             }
         }
-        StoreWrite::ForgetNode { managed, node } => {
+        StoreWrite::ForgetNode {
+            managed_node_label: managed,
+            node,
+        } => {
             batch.remove(Table::Managed, managed.as_str());
             if let Some(node) = node {
                 batch.remove(Table::Nodes, node.as_str());
@@ -86,9 +89,9 @@ pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<Batch, Stor
             signed,
             epoch,
         } => {
-            let ledger: BallotState = store.get_meta(LEDGER)?.unwrap_or_default();
+            let ledger: RecoveryBallotState = store.get_meta(LEDGER)?.unwrap_or_default();
             if ledger.newest() != Some(*ballot) {
-                return Err(WriteRefusal::OldBallot(*ballot).into());
+                return Err(StoreWriteRefusal::OldBallot(*ballot).into());
             }
             once(Table::Records, &record_key(signed), "records")?;
             batch.put(Table::Records, record_key(signed), signed);
@@ -101,7 +104,7 @@ pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<Batch, Stor
             batch.put(Table::Statements, signed.statement.author.0, signed);
         }
         StoreWrite::TakeOver {
-            starts,
+            new_registry_starts: starts,
             ballot_state: ledger,
         } => {
             for start in starts {
@@ -144,7 +147,7 @@ pub(super) fn matters_to_restore(write: &StoreWrite, store: &Store) -> bool {
 
 /// Returns the key of a start; keys have the order of the counters.
 pub(super) fn start_key(start: RegistryStart) -> Vec<u8> {
-    [&start.counter.to_be_bytes()[..], &start.id.0[..]].concat()
+    [&start.start_number.to_be_bytes()[..], &start.id.0[..]].concat()
 }
 
 fn record_key(signed: &SignedRecord) -> [u8; 8] {

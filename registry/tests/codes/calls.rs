@@ -1,4 +1,4 @@
-use axolotl_registry_core::types::owner_refusal::OwnerRefusal;
+use axolotl_registry_core::types::owner_refusal::OwnershipCallRefusal;
 
 use super::*;
 
@@ -8,7 +8,7 @@ pub(crate) fn refusals() -> Vec<Notice> {
         CallRefusal::NotStartable { node: node.clone() },
         CallRefusal::AlreadyRunning { node: node.clone() },
         CallRefusal::StartFenced {
-            why: Fence::ShuttingDown,
+            why: RegistryFenceReason::ShuttingDown,
         },
         CallRefusal::Invalid {
             field: "addresses",
@@ -25,19 +25,22 @@ pub(crate) fn refusals() -> Vec<Notice> {
         CallRefusal::TooManyTokens,
         CallRefusal::UnknownKey,
         CallRefusal::NotYours {
-            claimed: node.clone(),
-            known_as: None,
+            claimed_label: node.clone(),
+            signer_label: None,
         },
         CallRefusal::Replay {
-            what: "counter",
-            got: 5,
-            last: 5,
+            counter_name: "counter",
+            received_counter: 5,
+            last_accepted_counter: 5,
         },
-        CallRefusal::Incarnation { got: 1, known: 2 },
+        CallRefusal::Incarnation {
+            received_incarnation: 1,
+            registered_incarnation: 2,
+        },
         CallRefusal::OtherStart {
             label: node.clone(),
-            got: 1,
-            known: 1,
+            received_incarnation: 1,
+            registered_incarnation: 1,
         },
         CallRefusal::OtherVolume,
         CallRefusal::VolumeTaken { node: node.clone() },
@@ -45,14 +48,14 @@ pub(crate) fn refusals() -> Vec<Notice> {
         CallRefusal::TwoLeaders { node: node.clone() },
         CallRefusal::StoreLost { genesis: genesis() },
         CallRefusal::OtherChain {
-            got: Hash([8; 32]),
-            known: genesis(),
+            reported_genesis_hash: Hash([8; 32]),
+            own_genesis_hash: genesis(),
         },
         CallRefusal::Full,
         CallRefusal::Limits {
-            target: 11,
-            min: 2,
-            max: 10,
+            requested_validators: 11,
+            min_validators: 2,
+            max_validators: 10,
         },
         CallRefusal::ObserverLimits {
             target: 9,
@@ -76,12 +79,15 @@ pub(crate) fn refusals() -> Vec<Notice> {
         },
         CallRefusal::Quorum {
             label: node,
-            lack: QuorumShortfall::BelowMinNodes { left: 3, min: 4 },
+            shortfall: QuorumShortfall::BelowMinNodes {
+                remaining_validators: 3,
+                min: 4,
+            },
         },
         CallRefusal::UpgradeStopsChain {
-            lack: QuorumShortfall::Restart {
-                voting: 2,
-                n: 3,
+            quorum_shortfall: QuorumShortfall::Restart {
+                voting_during_restart: 2,
+                validator_count: 3,
                 quorum: 3,
             },
         },
@@ -95,22 +101,22 @@ pub(crate) fn refusals() -> Vec<Notice> {
         CallRefusal::NoUpgrade,
         CallRefusal::NoWayBack {
             node: self::node(3),
-            found: 2,
-            known: 1,
+            current_data_format: 2,
+            newest_rollback_data_format: 1,
         },
         CallRefusal::ForkPreventsRollback {
             fork: Fork::OSAKA,
-            known: Fork::PRAGUE,
+            previous_release_newest_fork: Fork::PRAGUE,
         },
         CallRefusal::ForkUnknown {
             fork: Fork::OSAKA,
-            nodes: vec![self::node(3)],
+            validators_lacking_support: vec![self::node(3)],
         },
         CallRefusal::Owners {
-            why: OwnerRefusal::NoSuchOwner { owner: owner() },
+            why: OwnershipCallRefusal::NoSuchOwner { owner: owner() },
         },
         CallRefusal::ForkTooSoon {
-            height: Height(95),
+            requested_height: Height(95),
             earliest: Height(100),
         },
         CallRefusal::ForkRefused {
@@ -118,10 +124,10 @@ pub(crate) fn refusals() -> Vec<Notice> {
         },
         CallRefusal::ParamsPreventRollback,
         CallRefusal::ParamsUnknown {
-            nodes: vec![self::node(3)],
+            validators_lacking_support: vec![self::node(3)],
         },
         CallRefusal::ParamsTooSoon {
-            height: Height(95),
+            requested_height: Height(95),
             earliest: Height(100),
         },
         CallRefusal::ParamsRefused {
@@ -142,7 +148,7 @@ pub(crate) fn field_faults() -> Vec<Notice> {
         RequestFieldFault::ConflictsWith {
             other: "target_nodes",
         },
-        RequestFieldFault::TooLong { max: 1_024 },
+        RequestFieldFault::TooLong { max_bytes: 1_024 },
         RequestFieldFault::TooDeep { max: 8 },
         RequestFieldFault::TooMany { max: 256 },
         RequestFieldFault::Count { min: 1, max: 8 },
@@ -154,7 +160,7 @@ pub(crate) fn field_faults() -> Vec<Notice> {
             address: "node1:50051".to_owned(),
         },
         RequestFieldFault::Url,
-        RequestFieldFault::Characters { max: 64 },
+        RequestFieldFault::Characters { max_characters: 64 },
         RequestFieldFault::NotCredible,
     ])
 }
@@ -162,34 +168,38 @@ pub(crate) fn field_faults() -> Vec<Notice> {
 pub(crate) fn refused_decisions() -> Vec<Notice> {
     let (n, quorum) = (4, 3);
     notices([
-        RecoveryRefusal::NotAppointed { generation: 1 },
+        RecoveryRefusal::NotAppointed {
+            min_authority_generation: 1,
+        },
         RecoveryRefusal::NotExactlyOneDecision,
         RecoveryRefusal::NoChain,
         RecoveryRefusal::Epoch {
-            named: Epoch(7),
+            requested_epoch: Epoch(7),
             in_force: Epoch(0),
         },
         RecoveryRefusal::RecordSigned { epoch: Epoch(1) },
         RecoveryRefusal::QuorumLives {
-            alive: 4,
-            n,
+            live_unsealed_validators: 4,
+            validator_count: n,
             quorum,
         },
         RecoveryRefusal::RecoveryIsAutomatic {
             survivors: 2,
-            n,
-            needed: 2,
+            validator_count: n,
+            required_survivors: 2,
         },
         RecoveryRefusal::NotApproved {
-            epoch: Epoch(1),
-            timeline: None,
+            epoch_in_force: Epoch(1),
+            timeline_to_disown: None,
         },
-        RecoveryRefusal::NobodyReached { n },
+        RecoveryRefusal::NobodyReached { validator_count: n },
         RecoveryRefusal::NotRefused,
-        RecoveryRefusal::NoLaterTimeline { timeline: Epoch(4) },
+        RecoveryRefusal::NoLaterTimeline {
+            requested_timeline: Epoch(4),
+        },
         RecoveryRefusal::TooFewAnswer {
-            have: 2,
-            n,
+            answering_validators: 2,
+            validator_count: n,
             needed: 3,
         },
     ])
@@ -207,7 +217,7 @@ pub(crate) fn request_faults() -> Vec<Notice> {
         RequestFault::ActiveRegistryLost,
         RequestFault::Failed,
         RequestFault::NotReady {
-            obstacles: notices([Fence::CutOff]),
+            obstacles: notices([RegistryFenceReason::CutOff]),
         },
         RequestFault::BodyTooLarge { max_bytes: 1 << 20 },
         RequestFault::BodyBroken,

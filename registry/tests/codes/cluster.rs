@@ -10,15 +10,19 @@ pub(crate) fn reasons() -> Vec<Notice> {
     notices([
         NodeStateReason::DataLost,
         NodeStateReason::Hung,
-        NodeStateReason::KeyReplaced { by: node(5) },
+        NodeStateReason::KeyReplaced { successor: node(5) },
         NodeStateReason::Vacant,
         NodeStateReason::RevokedByOwner,
         NodeStateReason::Unregistered,
         NodeStateReason::NotRegisteredYet,
         NodeStateReason::NoHeartbeatYet,
         NodeStateReason::NotSeenSinceStart,
-        NodeStateReason::Silent { seconds },
-        NodeStateReason::ReachedByPeers { seconds },
+        NodeStateReason::Silent {
+            heartbeat_age_s: seconds,
+        },
+        NodeStateReason::ReachedByPeers {
+            heartbeat_age_s: seconds,
+        },
         NodeStateReason::Stopped {
             how: DeliberateStop::ByHand,
         },
@@ -34,7 +38,10 @@ pub(crate) fn reasons() -> Vec<Notice> {
         NodeStateReason::StoppedByRegistry,
         NodeStateReason::NotStartedYet,
         NodeStateReason::NoContainer,
-        NodeStateReason::Exited { how, crashes: 2 },
+        NodeStateReason::Exited {
+            how,
+            consecutive_crashes: 2,
+        },
         NodeStateReason::CrashLoop,
         NodeStateReason::Unfit {
             why: Notice::new("unfit_damaged_log", "the consensus log is damaged"),
@@ -73,11 +80,13 @@ pub(crate) fn crashes() -> Vec<Notice> {
 }
 
 pub(crate) fn waiting() -> Vec<Notice> {
-    let why = || NodeStateReason::Silent { seconds: Some(12) };
+    let why = || NodeStateReason::Silent {
+        heartbeat_age_s: Some(12),
+    };
     let (change, voting) = (SeatChange::Leaves { node: node(4) }, 2);
     let lack = QuorumShortfall::RecentlyVoting {
         voting,
-        n: 4,
+        validator_count: 4,
         quorum: 3,
     };
     notices([
@@ -101,17 +110,22 @@ pub(crate) fn waiting() -> Vec<Notice> {
             node: node(5),
             why: NodeStateReason::Syncing,
         },
-        PlanWaitReason::SpareSpace { missing: 1 },
+        PlanWaitReason::SpareSpace {
+            spares_not_added: 1,
+        },
         PlanWaitReason::Approval { node: node(7) },
         PlanWaitReason::UnmanagedNodesNeeded { missing: 1 },
         PlanWaitReason::SpawnPause,
         PlanWaitReason::NodeLimit {
-            missing: 1,
-            living: 10,
-            most: 10,
+            nodes_still_needed: 1,
+            live_nodes: 10,
+            max_nodes: 10,
         },
         PlanWaitReason::Confirmation { node: node(3) },
-        PlanWaitReason::Contact { have: 0, needed: 2 },
+        PlanWaitReason::Contact {
+            validators_heard_from: 0,
+            required_validators: 2,
+        },
         PlanWaitReason::Recovery(RecoveryProgress {
             phase: axolotl_common::registry_api::RecoveryPhase::Probing,
             summary: (&RecoverySummary::QuorumMissing).into(),
@@ -119,20 +133,28 @@ pub(crate) fn waiting() -> Vec<Notice> {
         }),
         PlanWaitReason::FailedValidatorFirst {
             node: node(3),
-            gone: node(4),
+            failed_validator: node(4),
         },
         PlanWaitReason::SwapPause {
             node: node(3),
-            minutes: 8,
+            remaining_minutes: 8,
         },
         PlanWaitReason::SeatWaits {
             node: node(2),
             owner: owner(),
         },
         PlanWaitReason::SuccessorVotesLost { node: node(5) },
-        PlanWaitReason::Record { epoch: Epoch(2) },
-        PlanWaitReason::Quorum { change, lack },
-        PlanWaitReason::ScaleUpDeferred { have: 4, wanted: 5 },
+        PlanWaitReason::Record {
+            pending_record_epoch: Epoch(2),
+        },
+        PlanWaitReason::Quorum {
+            change,
+            shortfall: lack,
+        },
+        PlanWaitReason::ScaleUpDeferred {
+            current_validators: 4,
+            target_validators: 5,
+        },
     ])
 }
 
@@ -158,29 +180,32 @@ pub(crate) fn lacks_of_quorum() -> Vec<Notice> {
     let (n, quorum) = (4, 3);
     notices([
         QuorumShortfall::NewSet {
-            living: 2,
-            n,
+            voting_validators: 2,
+            validator_count: n,
             quorum,
         },
         QuorumShortfall::Voting {
             voting: 2,
-            n,
+            validator_count: n,
             quorum,
         },
         QuorumShortfall::RecentlyVoting {
             voting: 2,
-            n,
+            validator_count: n,
             quorum,
         },
         QuorumShortfall::Restart {
-            voting: 2,
-            n: 3,
+            voting_during_restart: 2,
+            validator_count: 3,
             quorum: 3,
         },
-        QuorumShortfall::BelowMinNodes { left: 3, min: 4 },
+        QuorumShortfall::BelowMinNodes {
+            remaining_validators: 3,
+            min: 4,
+        },
         QuorumShortfall::Maintenance {
-            outside: 2,
-            n: 3,
+            validators_in_other_zones: 2,
+            validator_count: 3,
             quorum: 3,
         },
     ])
@@ -192,26 +217,28 @@ pub(crate) fn changes() -> Vec<Notice> {
         SeatChange::Leaves { node: node.clone() },
         SeatChange::Replaced {
             node: node.clone(),
-            by: by.clone(),
+            successor: by.clone(),
         },
         SeatChange::Moved {
             node: node.clone(),
-            by: by.clone(),
+            successor: by.clone(),
         },
         SeatChange::Evacuated {
             node: node.clone(),
-            by: by.clone(),
+            successor: by.clone(),
         },
         SeatChange::Added { node: by },
         SeatChange::Surplus {
             node,
-            have: 5,
-            wanted: 4,
+            current_validators: 5,
+            target_validators: 4,
         },
         SeatChange::Owners {
             change: OwnerChange::Remove { name: owner() },
         },
-        SeatChange::Reissued { voided: Epoch(7) },
+        SeatChange::Reissued {
+            voided_epoch: Epoch(7),
+        },
         SeatChange::Anchor,
         SeatChange::Revocations,
         SeatChange::Renumbered,
@@ -237,9 +264,18 @@ pub(crate) fn needs() -> Vec<Notice> {
             why: NodeStateReason::CrashLoop,
         },
         SpawnReason::Leaving { node: node(3) },
-        SpawnReason::ScaleUp { have: 4, wanted: 5 },
-        SpawnReason::Spares { have: 0, wanted: 1 },
-        SpawnReason::Observers { have: 1, wanted: 2 },
+        SpawnReason::ScaleUp {
+            current_validators: 4,
+            target_validators: 5,
+        },
+        SpawnReason::Spares {
+            current_spares: 0,
+            target_spares: 1,
+        },
+        SpawnReason::Observers {
+            current_observers: 1,
+            target_observers: 2,
+        },
     ])
 }
 
@@ -289,21 +325,23 @@ pub(crate) fn observer_events() -> Vec<Notice> {
 
 pub(crate) fn forming() -> Vec<Notice> {
     notices([
-        GenesisWait::NodesAwaited {
+        GenesisWaitReason::NodesAwaited {
             registered: 3,
-            wanted: 4,
+            required_nodes: 4,
             missing: 1,
-            started: vec![node(4)],
+            started_unregistered_nodes: vec![node(4)],
             unapproved: vec![node(5), node(6)],
         },
-        GenesisWait::ChainExists { genesis: genesis() },
+        GenesisWaitReason::ChainExists { genesis: genesis() },
     ])
 }
 
 pub(crate) fn cluster_events() -> Vec<Notice> {
     let (start, nodes, chain_id) = (2, 4, ChainId(7777));
     let runtime = RuntimeInfo::Process { pid: 4711 };
-    let why = NodeStateReason::Silent { seconds: Some(15) };
+    let why = NodeStateReason::Silent {
+        heartbeat_age_s: Some(15),
+    };
     let four = || (1..=4).map(node).collect::<Vec<_>>();
     notices([
         ClusterEvent::CannotHeal {
@@ -312,12 +350,12 @@ pub(crate) fn cluster_events() -> Vec<Notice> {
         ClusterEvent::CanHeal,
         ClusterEvent::BlocksStopped {
             epoch: Epoch(1),
-            height: Height(120),
-            seconds: 20,
+            last_block_height: Height(120),
+            last_block_age_s: 20,
         },
         ClusterEvent::BlocksResumed {
             height: Height(121),
-            seconds: 34,
+            halt_duration_s: 34,
         },
         ClusterEvent::DataLost {
             node: NodeId::numbered(3),
@@ -326,17 +364,17 @@ pub(crate) fn cluster_events() -> Vec<Notice> {
             node: NodeId::numbered(3),
         },
         ClusterEvent::Started {
-            start,
+            registry_start_counter: start,
             chain_id,
-            nodes,
+            registered_nodes: nodes,
         },
         ClusterEvent::StartedForming {
-            start,
-            wanted: 4,
-            nodes,
+            registry_start_counter: start,
+            required_genesis_validators: 4,
+            registered_nodes: nodes,
         },
         ClusterEvent::StartedWithoutStore {
-            start,
+            registry_start_counter: start,
             genesis: genesis(),
         },
         ClusterEvent::StoreLost {
@@ -365,21 +403,21 @@ pub(crate) fn cluster_events() -> Vec<Notice> {
         ClusterEvent::Unreachable { node: node(3), why },
         ClusterEvent::NotVoting {
             node: node(3),
-            symptom: Symptom {
+            symptom: NodeSymptom {
                 code: SymptomCode::NotVoting,
                 text: "its votes have not reached node1, node2 for 9 s".to_owned(),
                 height: Height(90),
-                age_ms: 9_000,
+                last_vote_age_ms: 9_000,
                 reporters: vec![node(1), node(2)],
             },
         },
         ClusterEvent::Equivocated {
             node: node(3),
-            symptom: Symptom {
+            symptom: NodeSymptom {
                 code: SymptomCode::Equivocating,
                 text: "it signed two different prevotes at height 90, round 0".to_owned(),
                 height: Height(90),
-                age_ms: 0,
+                last_vote_age_ms: 0,
                 reporters: vec![node(1)],
             },
         },
@@ -391,13 +429,16 @@ pub(crate) fn cluster_events() -> Vec<Notice> {
         ClusterEvent::CaughtUp { node: node(5) },
         ClusterEvent::StartedVoting { node: node(5) },
         ClusterEvent::IncidentMeasured {
-            incident: 12,
+            opening_event_id: 12,
             longest_wait_ms: Some(180),
         },
         ClusterEvent::Leads { node: node(3) },
         ClusterEvent::NodeAdded {
             node: node(5),
-            why: SpawnReason::ScaleUp { have: 4, wanted: 5 },
+            why: SpawnReason::ScaleUp {
+                current_validators: 4,
+                target_validators: 5,
+            },
         },
         ClusterEvent::Spawned {
             node: node(5),
@@ -414,8 +455,8 @@ pub(crate) fn cluster_events() -> Vec<Notice> {
         ClusterEvent::Exited {
             node: node(3),
             how: CrashCause::Signal { signal: 9 },
-            wait_ms: 250,
-            crashes: 1,
+            restart_delay_ms: 250,
+            consecutive_crashes: 1,
         },
         ClusterEvent::Stopped {
             node: node(3),
@@ -440,24 +481,24 @@ pub(crate) fn cluster_events() -> Vec<Notice> {
         ClusterEvent::EpochVoid { epoch: Epoch(2) },
         ClusterEvent::NoBlocks {
             node: Some(node(1)),
-            height: Height(90),
+            undecided_height: Height(90),
             epoch: Epoch(1),
             round: Round(4),
             last_commit_age_ms: 10_000,
-            peers: 1,
+            reachable_peers: 1,
             reason: "no block for 10.0 s despite pending work".to_owned(),
         },
         ClusterEvent::Scaled {
-            delay_s: 600,
-            have: 4,
-            wanted: 5,
-            failed: vec![node(3)],
+            unapproved_change_delay_s: 600,
+            current_validators: 4,
+            target_validators: 5,
+            non_voting_validators: vec![node(3)],
         },
         ClusterEvent::Leaving {
-            unique_state: Some([Height(0), Height(1_200)]),
+            unreplicated_state_range: Some([Height(0), Height(1_200)]),
             node: node(3),
             how: DepartureKind::Drain,
-            votes: true,
+            is_or_becomes_validator: true,
         },
         ClusterEvent::KillRequested { node: node(3) },
         ClusterEvent::Approved { node: node(7) },
@@ -478,7 +519,7 @@ pub(crate) fn cluster_events() -> Vec<Notice> {
             uid: None,
             method: "POST".into(),
             path: "/scale".into(),
-            body: None,
+            body_prefix: None,
         }),
         ClusterEvent::ShuttingDown { stopping: four() },
     ])

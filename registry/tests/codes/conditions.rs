@@ -24,9 +24,9 @@ const OWN_METRICS: [&str; 4] = [
 ];
 
 /// Returns the catalogue, and an error of a runtime.
-fn all() -> Vec<ConditionDeclaration> {
-    let undeclared = ConditionDeclaration {
-        sample: Notice::new("any other", "text"),
+fn all() -> Vec<HealthConditionDeclaration> {
+    let undeclared = HealthConditionDeclaration {
+        example_notice: Notice::new("any other", "text"),
         policy: UNDECLARED,
     };
     [catalogue(PLATFORM), vec![undeclared]].concat()
@@ -36,20 +36,24 @@ pub(super) fn reference() -> String {
     let mut text = String::from("\n## Conditions\n\n");
     text += "`conditions` in `GET /status`. Each fails its [check](readiness.md) at once, and alerts after its delay.\n\n";
     text += "| Code | Severity | Delay | Fails | Alert and runbook |\n|---|---|---|---|---|\n";
-    for ConditionDeclaration { sample, policy } in all() {
-        let fails = match policy.failing_check {
+    for HealthConditionDeclaration {
+        example_notice: sample,
+        policy,
+    } in all()
+    {
+        let fails = match policy.lowest_failing_check_level {
             Some(CheckLevel::Check) => "`--check`",
             Some(CheckLevel::Strict) => "`--strict`",
             None => "",
         };
         let alert = policy
-            .alert
+            .prometheus_alert_name
             .map(|alert| format!("[{alert}](runbooks.md#{})", alert.to_lowercase()));
         text += &format!(
             "| `{}` | {} | {} s | {fails} | {} |\n",
             sample.code,
             policy.severity.code(),
-            policy.delay_s,
+            policy.alert_delay_s,
             alert.unwrap_or_default()
         );
     }
@@ -73,16 +77,20 @@ fn webhook_rules_and_check_agree_on_every_code() {
     let rules = fs::read_to_string("../docker/monitoring/rules.yml").unwrap();
     let runbooks = fs::read_to_string("../docs/runbooks.md").unwrap();
     let (mut codes, mut selectors) = (BTreeSet::new(), BTreeSet::new());
-    for ConditionDeclaration { sample, policy } in all() {
-        let (code, severity, delay) = (&sample.code, policy.severity.code(), policy.delay_s);
+    for HealthConditionDeclaration {
+        example_notice: sample,
+        policy,
+    } in all()
+    {
+        let (code, severity, delay) = (&sample.code, policy.severity.code(), policy.alert_delay_s);
         assert!(codes.insert(code.clone()), "{code} is declared twice");
         let status = status_with(&sample);
         let [condition] = status.conditions.as_deref().unwrap() else {
             panic!("{code}: {:?}", status.conditions)
         };
         assert_eq!(
-            (&condition.notice(), condition.fails),
-            (&sample, policy.failing_check)
+            (&condition.notice(), condition.first_failing_check_level),
+            (&sample, policy.lowest_failing_check_level)
         );
         assert!(
             policy.severity < Severity::Critical || condition.fails(CheckLevel::Check),
@@ -92,7 +100,7 @@ fn webhook_rules_and_check_agree_on_every_code() {
         let mut book = AlertBook::new(Severity::Warning);
         let sent = (0..1_000)
             .find_map(|at| Some((at, book.compare(Duration::from_secs(at), &status).pop()?)));
-        let Some(alert) = policy.alert else {
+        let Some(alert) = policy.prometheus_alert_name else {
             assert_eq!((policy.severity, sent), (Severity::Info, None), "{code}");
             continue;
         };

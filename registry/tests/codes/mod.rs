@@ -15,12 +15,12 @@ use axolotl_common::{
     forks::ForkChangeFault,
     params::{ParamsChange, ParamsFault, ParamsWarning},
     recovery::{Ballot, RecoveryObstacle, RegistryStart, StartId},
-    registry_api::{Notice, RuntimeInfo, Symptom, SymptomCode},
+    registry_api::{NodeSymptom, Notice, RuntimeInfo, SymptomCode},
     tokens::TokenId,
 };
 use axolotl_registry::{http::RequestFault, signing::SigningFault};
 use axolotl_registry_core::{
-    BackupWarning, DiskWarning, FailureReportAnswer, GenesisWait, HistoryWarning, Warning,
+    BackupWarning, DiskWarning, GenesisWaitReason, HistoryWarning, StallReportAnswer, Warning,
     cluster_event::ClusterEvent,
     features::{
         health::{conditions::ChainFault, readiness::Risk},
@@ -31,13 +31,15 @@ use axolotl_registry_core::{
     instance::CrashCause,
     kernel::recovery::{NodeObjection, RecoveryAdvice, RecoveryBlocker, RecoverySummary},
     plan::{PlanWaitReason, QuorumShortfall, RecoveryProgress, SeatChange, SpawnReason},
-    reason::{DeliberateStop, Fence, NodeStateReason, RemovalReason},
+    reason::{DeliberateStop, NodeStateReason, RegistryFenceReason, RemovalReason},
     types::{
         disks::DiskEvent,
-        milestone::{BallotReason, RecoveryArithmetic, RecoveryMilestone, StagingProgress},
+        milestone::{
+            DraftStagingProgress, RecoveryBallotReason, RecoveryMilestone, RecoveryQuorumCounts,
+        },
         node::DepartureKind,
         platform::Platform,
-        policy::ConditionDeclaration,
+        policy::HealthConditionDeclaration,
         refusal::{CallRefusal, LabelOrigin, RecoveryRefusal, RequestFieldFault},
     },
 };
@@ -82,8 +84,11 @@ where
 /// The platform whose advice the page shows.
 const PLATFORM: Platform = Platform::Processes;
 
-fn samples(declarations: Vec<ConditionDeclaration>) -> Vec<Notice> {
-    declarations.into_iter().map(|one| one.sample).collect()
+fn samples(declarations: Vec<HealthConditionDeclaration>) -> Vec<Notice> {
+    declarations
+        .into_iter()
+        .map(|one| one.example_notice)
+        .collect()
 }
 
 fn node(number: u64) -> NodeId {
@@ -104,18 +109,21 @@ fn token() -> TokenId {
 
 fn ballot() -> Ballot {
     let id = StartId([7; 16]);
-    let start = RegistryStart { counter: 3, id };
+    let start = RegistryStart {
+        start_number: 3,
+        id,
+    };
     Ballot { start, attempt: 1 }
 }
 
-fn staging() -> StagingProgress {
-    StagingProgress {
+fn staging() -> DraftStagingProgress {
+    DraftStagingProgress {
         epoch: Epoch(2),
         new_validators: 4,
-        new_staged: 1,
-        new_needed: 3,
-        old_staged: 1,
-        old_needed: 2,
+        new_validators_staged: 1,
+        new_validators_needed: 3,
+        old_validators_staged: 1,
+        old_validators_needed: 2,
     }
 }
 
@@ -146,8 +154,8 @@ fn tables() -> Vec<Table> {
             "Why the registry does nothing",
             "`plan` and `warnings` in `GET /status`, `obstacles` of `GET /readyz`, and refused decisions about \
              recoveries.",
-            Fence::VARIANTS,
-            samples(Fence::declarations(PLATFORM)),
+            RegistryFenceReason::VARIANTS,
+            samples(RegistryFenceReason::declarations(PLATFORM)),
         ),
         table(
             "Warnings",
@@ -174,18 +182,18 @@ fn tables() -> Vec<Table> {
             notices([
                 ParamsWarning::SlowBlocks {
                     gas_limit: 30_000_000,
-                    slowest_ms: 1_765,
-                    round_ms: 1_200,
+                    slowest_block_ms: 1_765,
+                    round_execution_ms: 1_200,
                     gas_limit_max: 20_400_000,
                 },
                 ParamsWarning::RewardUnspendable,
                 ParamsWarning::Unaffordable {
-                    floor: 1_000_000_000_000_000,
+                    base_fee_floor: 1_000_000_000_000_000,
                 },
                 ParamsWarning::LittleGas { gas_limit: 21_000 },
                 ParamsWarning::TransactionAboveBlock {
-                    transaction: 131_072,
-                    block: 65_536,
+                    max_transaction_bytes: 131_072,
+                    max_block_bytes: 65_536,
                 },
             ]),
         ),
@@ -216,7 +224,7 @@ fn tables() -> Vec<Table> {
         table(
             "Before the genesis",
             "`forming` in `GET /status`.",
-            GenesisWait::VARIANTS,
+            GenesisWaitReason::VARIANTS,
             forming(),
         ),
         Table {
@@ -253,7 +261,7 @@ fn tables() -> Vec<Table> {
                 },
                 DiskEvent::VolumeExpanding {
                     node: node(3),
-                    mib: 15_360,
+                    requested_size_mib: 15_360,
                 },
             ]),
         ),
@@ -377,15 +385,15 @@ fn tables() -> Vec<Table> {
         table(
             "Responses to a stall report",
             "`code` of the answer to `POST /consensus-failure`.",
-            FailureReportAnswer::VARIANTS,
+            StallReportAnswer::VARIANTS,
             notices([
-                FailureReportAnswer::NoChain,
-                FailureReportAnswer::Ignored,
-                FailureReportAnswer::Probing {
-                    voting: 2,
+                StallReportAnswer::NoChain,
+                StallReportAnswer::Ignored,
+                StallReportAnswer::Probing {
+                    voting_validators: 2,
                     validators: 4,
                     quorum: 3,
-                    missing: vec![node(3), node(4)],
+                    non_voting_validators: vec![node(3), node(4)],
                 },
             ]),
         ),

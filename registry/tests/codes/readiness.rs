@@ -17,7 +17,10 @@ pub(super) fn inhibitors() -> Table {
             fault: fault("AUTHORITY_COMMAND timed out"),
         },
         Inhibitor::NoRuntime,
-        Inhibitor::Contact { have: 1, needed: 2 },
+        Inhibitor::Contact {
+            validators_heard_from: 1,
+            required_validators: 2,
+        },
         Inhibitor::CannotHeal {
             fault: fault("no such image"),
         },
@@ -61,12 +64,12 @@ pub(super) fn remedies() -> Table {
     let samples = notices([
         HaltRemedy::SwitchOn {
             zones: ["m1", "m3"].map(|zone| zone.parse().unwrap()).into(),
-            any: true,
+            any_one_zone_suffices: true,
         },
         HaltRemedy::RestartNodes { nodes: nodes() },
         HaltRemedy::StartNodes { nodes: nodes() },
         HaltRemedy::FreeSpace {
-            locations: vec!["m2".to_owned()],
+            zones_or_node_labels: vec!["m2".to_owned()],
         },
         HaltRemedy::CheckDisks { nodes: nodes() },
         HaltRemedy::ChangeRelease { nodes: nodes() },

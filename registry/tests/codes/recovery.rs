@@ -4,38 +4,44 @@ pub(crate) fn milestones() -> Vec<Notice> {
     let (epoch, key) = (Epoch(1), PublicKey([7; 32]));
     notices([
         RecoveryMilestone::RecordAdopted { epoch },
-        RecoveryMilestone::Healed { epoch },
-        RecoveryMilestone::Completed { epoch },
+        RecoveryMilestone::Healed {
+            epoch_in_force: epoch,
+        },
+        RecoveryMilestone::Completed {
+            epoch_in_force: epoch,
+        },
         RecoveryMilestone::BallotOpened {
             ballot: ballot(),
-            epoch,
-            why: BallotReason::QuorumLost,
+            seal_through_epoch: epoch,
+            why: RecoveryBallotReason::QuorumLost,
         },
         RecoveryMilestone::Renumbered,
         RecoveryMilestone::QuorumReturned,
         RecoveryMilestone::SealFound,
-        RecoveryMilestone::SealOrdered(RecoveryArithmetic {
+        RecoveryMilestone::SealOrdered(RecoveryQuorumCounts {
             epoch,
-            validators: 4,
-            quorum: 3,
+            old_validators: 4,
+            old_quorum: 3,
             survivors: 2,
             min_quorum_overlap: 1,
-            margin: 0,
+            tolerated_lying_survivors: 0,
             new_validators: 4,
-            new_voting: 4,
+            new_validators_ready: 4,
             new_quorum: 3,
         }),
         RecoveryMilestone::Continued,
         RecoveryMilestone::GivenUp {
-            unsealed: 3,
+            live_unsealed_validators: 3,
             quorum: 3,
         },
-        RecoveryMilestone::TakenOver { sealed: false },
+        RecoveryMilestone::TakenOver {
+            validators_had_sealed: false,
+        },
         RecoveryMilestone::NodeSealed {
             node: Some(node(1)),
             key,
-            epoch,
-            height: Height(90),
+            sealed_through_epoch: epoch,
+            head_height: Height(90),
         },
         RecoveryMilestone::RecordSigned(staging()),
         RecoveryMilestone::TakeOverGranted {
@@ -44,13 +50,13 @@ pub(crate) fn milestones() -> Vec<Notice> {
         },
         RecoveryMilestone::SurvivorsTrusted {
             survivors: 2,
-            needed: 2,
+            survivors_needed_if_honest: 2,
         },
         RecoveryMilestone::LossAccepted {
             survivors: 1,
             validators: 4,
-            needed: 2,
-            contested: false,
+            survivors_needed_without_loss: 2,
+            rival_recovery_possible: false,
         },
     ])
 }
@@ -66,34 +72,34 @@ pub(crate) fn summaries() -> Vec<Notice> {
             ballot: ballot(),
         },
         RecoverySummary::Unmet {
-            met: 2,
+            validators_accepting_registry: 2,
             validators: 4,
-            needed: 3,
+            required_acceptances: 3,
         },
         RecoverySummary::NewerStore { ballot: ballot() },
         RecoverySummary::NobodyAnswers,
         RecoverySummary::UnfitDisks {
             nodes: vec![node(1), node(2)],
-            certified: Some(Height(25)),
+            highest_certified_height: Some(Height(25)),
         },
         RecoverySummary::TooFew {
-            missing: 1,
-            absent: vec![node(2), node(3), node(4)],
+            additional_survivors_needed: 1,
+            potential_survivors: vec![node(2), node(3), node(4)],
         },
         RecoverySummary::CountingUnsealed {
             unsealed: 2,
             validators: 4,
         },
         RecoverySummary::TakingOver {
-            epoch: Epoch(1),
-            met: 2,
+            polled_epoch: Epoch(1),
+            validators_accepting_registry: 2,
             validators: 4,
-            needed: 3,
+            required_acceptances: 3,
         },
         RecoverySummary::SealsMissing { missing: 1 },
         RecoverySummary::Lacking {
-            lack: RecoveryBlocker::Replacements { missing: 2 },
-            vetoes: vec![objection(
+            blocker: RecoveryBlocker::Replacements { missing: 2 },
+            seal_refusals: vec![objection(
                 node(1),
                 Notice::new(
                     "veto_settling",
@@ -116,8 +122,8 @@ pub(crate) fn lacks() -> Vec<Notice> {
     notices([
         RecoveryBlocker::from(RecoveryObstacle::NoStatements),
         RecoveryBlocker::FinalBlocks {
-            certified: Height(25),
-            base: Height(5),
+            highest_certified_height: Height(25),
+            survivors_resume_height: Height(5),
         },
         RecoveryBlocker::EpochUnsealed { epoch: Epoch(2) },
         RecoveryBlocker::UnknownRecord {
@@ -127,17 +133,17 @@ pub(crate) fn lacks() -> Vec<Notice> {
         RecoveryBlocker::Margin {
             survivors: 2,
             validators: 4,
-            margin: 0,
-            needed: 1,
+            tolerated_lying_survivors: 0,
+            required_liar_tolerance: 1,
         },
         RecoveryBlocker::Acknowledgements {
-            reachable: 1,
-            needed: 2,
+            reachable_sealed_validators: 1,
+            required_acknowledgements: 2,
         },
         RecoveryBlocker::Voting {
-            voting: 2,
-            validators: 4,
-            quorum: 3,
+            new_validators_ready: 2,
+            new_validator_count: 4,
+            new_quorum: 3,
         },
         RecoveryBlocker::Replacements { missing: 2 },
         RecoveryBlocker::RecordSize { bytes: 1 << 20 },

@@ -12,8 +12,8 @@ pub(crate) fn holds() -> Vec<Notice> {
         Hold::UpgradeStopsChain {
             node: node(3),
             lack: QuorumShortfall::Restart {
-                voting: 2,
-                n: 3,
+                voting_during_restart: 2,
+                validator_count: 3,
                 quorum: 3,
             },
         },

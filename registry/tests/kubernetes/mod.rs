@@ -10,7 +10,7 @@ use api_server::ApiServer;
 use axolotl_common::{
     KeyPair, NodeId,
     recovery::{Ballot, RegistryStart, StartId},
-    tokens::TokenKey,
+    tokens::TokenDerivationKey,
 };
 use axolotl_registry::runtime::{
     CHANGE_QUEUE, CrashCause, InstanceExit, Runtime, RuntimeChange, SpawnSpec,
@@ -36,7 +36,7 @@ fn options(address: std::net::SocketAddr) -> KubernetesOptions {
         prefix: "t-".to_owned(),
         store_id: "own".to_owned(),
         registry_url: "http://registry:9090".to_owned(),
-        tokens: TokenKey::derive(&KeyPair::generate()),
+        tokens: TokenDerivationKey::derive(&KeyPair::generate()),
         environment: Vec::new(),
         files: Vec::new(),
         template: PodTemplate::default(),
@@ -46,15 +46,15 @@ fn options(address: std::net::SocketAddr) -> KubernetesOptions {
 fn spec(number: u64, generation: u64) -> SpawnSpec {
     SpawnSpec {
         node: NodeId::numbered(number),
-        number,
-        generation,
-        leader: false,
+        node_number: number,
+        spawn_attempt: generation,
+        is_first_genesis_validator: false,
         observer: false,
-        archive: false,
+        is_archive_node: false,
         home_machine: None,
-        reserved_zone: None,
-        zones: Vec::new(),
-        release: None,
+        zone_under_maintenance: None,
+        preferred_zones: Vec::new(),
+        program_path_or_image: None,
     }
 }
 
@@ -113,12 +113,12 @@ async fn a_lost_answer_makes_no_second_pod() {
     bench.server.set(|moods| moods.loses_answers = 1);
     bench.runtime.spawn(&spec(5, 1)).await.unwrap_err();
     let instance = bench.runtime.spawn(&spec(5, 2)).await.unwrap();
-    assert_eq!(instance.generation, 1, "the first pod runs");
+    assert_eq!(instance.spawn_attempt, 1, "the first pod runs");
     assert_eq!(bench.server.made(), ["t-node5-g1"]);
     let found = bench.runtime.list().await.unwrap();
     assert_eq!(
-        (found.len(), &found[0].instance.token),
-        (1, &instance.token)
+        (found.len(), &found[0].instance.runtime_handle),
+        (1, &instance.runtime_handle)
     );
 }
 
@@ -160,7 +160,7 @@ async fn a_volume_stays_with_a_process_that_may_run() {
     assert_eq!(error.fault.code(), "kubernetes_may_run", "{error}");
     assert_eq!(bench.server.made(), ["t-node5-g1"]);
     let found = bench.runtime.list().await.unwrap();
-    assert_eq!(found[0].instance.token, first.token);
+    assert_eq!(found[0].instance.runtime_handle, first.runtime_handle);
     assert_eq!(
         found[0].ended,
         Some(InstanceExit::Crash(CrashCause::ExitStatusUnknown))
@@ -282,7 +282,7 @@ async fn the_lease_names_the_ballot_of_its_last_holder() {
     let bench = Bench::new().await;
     let ballot = |counter| Ballot {
         start: RegistryStart {
-            counter,
+            start_number: counter,
             id: StartId([7; 16]),
         },
         attempt: 1,

@@ -21,7 +21,7 @@ fn limited(address: std::net::SocketAddr) -> KubernetesOptions {
 fn short(gib: u64) -> VolumeToExpand {
     VolumeToExpand {
         node: NodeId::numbered(5),
-        size_bytes: Some(gib * GIB / 100 * 97),
+        current_size_bytes: Some(gib * GIB / 100 * 97),
     }
 }
 
@@ -144,7 +144,7 @@ async fn the_registry_warns_once_until_the_class_lets_short_volumes_grow() {
     .await;
     let requested = [1, 2, 3, 4].map(|i| server.requested(&format!("axolotl-node{i}-data")));
     assert_eq!(requested, ["12Gi", "12Gi", "10Gi", "10Gi"]);
-    let decisions = api.status().await.decisions;
+    let decisions = api.status().await.recent_decisions;
     let expansions = decisions
         .iter()
         .filter(|event| event.code == "volume_expanding");

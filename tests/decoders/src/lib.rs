@@ -18,14 +18,14 @@ use axolotl_chain::{
 };
 use axolotl_client::wallet::Keystore;
 use axolotl_common::{
-    BlockProof, ChainId, EpochRecord, PublicKey, SignedRecord, ValidatorSet,
+    ChainId, EpochRecord, FinalityProof, PublicKey, SignedRecord, ValidatorSet,
     crypto::{domain, sign_bytes},
     genesis::{DEV_CHAIN_ID, GenesisDocument},
     json,
-    recovery::{Ballot, Promises, SealNote},
+    recovery::{Ballot, RegistryPromises, SignedSealNote},
     registry_api as api,
-    short_form::ShortForm,
-    tokens::{Token, TokenProof},
+    short_form::ShortSigningPayload,
+    tokens::{Token, TokenPossessionProof},
 };
 use axolotl_consensus::{LogRecord, Message, SignedHeartbeat, SignedVote};
 use axolotl_engine::engine::record_gossip;
@@ -208,7 +208,7 @@ pub const DECODERS: &[Decoder] = &[
         name: "status-seal",
         covers: &["node/src/app/events.rs"],
         samples: samples::seal,
-        recode: borsh::<SealNote>,
+        recode: borsh::<SignedSealNote>,
         is_canonical: true,
     },
     Decoder {
@@ -414,7 +414,7 @@ pub const DECODERS: &[Decoder] = &[
         covers: &["common/src/short_form.rs"],
         samples: samples::short_forms,
         recode: |bytes| {
-            let short = ShortForm::parse(bytes)?;
+            let short = ShortSigningPayload::parse(bytes)?;
             Some(sign_bytes(domain::SHORT, &short))
         },
         is_canonical: true,
@@ -483,7 +483,7 @@ pub const DECODERS: &[Decoder] = &[
         name: "proof",
         covers: &["common/src/proof.rs"],
         samples: samples::proofs,
-        recode: borsh::<BlockProof>,
+        recode: borsh::<FinalityProof>,
         is_canonical: true,
     },
     // Disk.
@@ -547,7 +547,7 @@ pub const DECODERS: &[Decoder] = &[
             "common/src/mandate.rs",
         ],
         samples: samples::promises,
-        recode: borsh::<Promises>,
+        recode: borsh::<RegistryPromises>,
         is_canonical: true,
     },
     Decoder {
@@ -584,7 +584,10 @@ pub const DECODERS: &[Decoder] = &[
         samples: samples::token,
         recode: |bytes| {
             let line = text(bytes)?;
-            let _ = (line.parse::<TokenProof>(), line.parse::<PublicKey>());
+            let _ = (
+                line.parse::<TokenPossessionProof>(),
+                line.parse::<PublicKey>(),
+            );
             Some(line.parse::<Token>().ok()?.reveal().as_bytes().to_vec())
         },
         is_canonical: false,
@@ -721,7 +724,7 @@ pub const DECODERS: &[Decoder] = &[
         name: "snapshot-ticket",
         covers: &["node/rpc/src/export.rs"],
         samples: || samples::named("snapshot_ticket"),
-        recode: json::<api::SnapshotTicket>,
+        recode: json::<api::SnapshotReadTicket>,
         is_canonical: false,
     },
     Decoder {

@@ -13,25 +13,25 @@ use alloy_primitives::{Address, B256, Bytes, Log, TxKind, U256};
 use axolotl_chain::{BlockFeedFrame, ServedBlock, SnapshotAnswer, SnapshotRequest};
 use axolotl_client::accounts::Account;
 use axolotl_common::{
-    BlockProof, ChainId, ChainRef, CommitCertificate, Epoch, EpochRecord, Fork, ForkActivation,
+    ChainId, ChainRef, CommitCertificate, Epoch, EpochRecord, FinalityProof, Fork, ForkActivation,
     ForkChange, Hash, Height, KeyPair, Member, NodeId, QuorumRule, Round, SignedRecord,
     ValidatorSet, VolumeId, VoteKind,
     crypto::{domain, sign_bytes},
     genesis::{AxolotlGenesis, DEV_CHAIN_ID, GenesisDocument, dev_genesis},
     membership::RecordKind,
-    owners::{Endorsement, Founder, Revocation, Tenure},
+    owners::{Endorsement, FoundingOwner, Revocation, SeatEntitlement},
     params::{AccountAddress, ParamsChange, ParamsRequest, ParamsUpdate, Wei},
     recovery::{
-        Acknowledgement, Ballot, Handover, Promises, RegistryStart, SignedStatement, StartId,
-        StatedLock, Statement,
+        Ballot, DraftAcknowledgement, EpochHandover, RegistryPromises, RegistryStart,
+        SealStatement, SignedSealStatement, StartId, StatedLock,
     },
     registry_api::{
         ControlAnswer, Directive, EndorsementRequest, Notice, OwnerChange, PeerEntry,
         RecoveryAnswer, SignedDirective, StopReason,
     },
-    short_form::{ShortForm, ShortFormSubject},
+    short_form::{ShortSigningPayload, SignedMessageSubject},
     text_hash::TextHasher,
-    tokens::{Token, TokenId, TokenKey},
+    tokens::{Token, TokenDerivationKey, TokenId},
     votes::PolkaCertificate,
 };
 use axolotl_consensus::{
@@ -92,14 +92,14 @@ fn member(number: u8) -> Member {
 fn chain() -> ChainRef {
     ChainRef {
         id: ChainId(DEV_CHAIN_ID),
-        genesis: Hash([1; 32]),
+        genesis_hash: Hash([1; 32]),
     }
 }
 
 pub(crate) fn ballot() -> Ballot {
     Ballot {
         start: RegistryStart {
-            counter: 3,
+            start_number: 3,
             id: StartId([1; 16]),
         },
         attempt: 2,
@@ -139,22 +139,22 @@ fn certificate() -> CommitCertificate {
     }
 }
 
-fn statement() -> SignedStatement {
-    let statement = Statement {
+fn statement() -> SignedSealStatement {
+    let statement = SealStatement {
         author: key(1).public(),
         volume: VolumeId([1; 16]),
-        sealed: Epoch(1),
+        sealed_epoch: Epoch(1),
         ballot: ballot(),
         head: Height(6),
         head_hash: BLOCK,
         certificate: Some(certificate()),
-        governing: Epoch(1),
+        governing_epoch: Epoch(1),
         lock: Some(StatedLock {
-            proof: polka(),
-            carries: Some(Epoch(2)),
+            proof_of_lock: polka(),
+            carried_record_epoch: Some(Epoch(2)),
         }),
         last_vote: Some(vote()),
-        seen: vec![vote(); 2],
+        highest_peer_votes: vec![vote(); 2],
     };
     statement.sign(&chain(), &key(1))
 }
@@ -163,15 +163,15 @@ fn draft() -> EpochRecord {
     EpochRecord {
         number: Epoch(9),
         kind: RecordKind::Recovery,
-        succeeds: Hash([8; 32]),
+        predecessor_hash: Hash([8; 32]),
         members: (1..=4).map(member).collect(),
         base_height: Height(7),
         expiry_height: None,
-        handover: Some(Box::new(Handover {
+        handover: Some(Box::new(EpochHandover {
             ballot: ballot(),
-            statements: vec![statement()],
-            base: BLOCK,
-            adopted: true,
+            seal_statements: vec![statement()],
+            base_block_hash: BLOCK,
+            is_base_adopted: true,
         })),
         ownership: None,
     }
@@ -180,7 +180,12 @@ fn draft() -> EpochRecord {
 pub(crate) fn record() -> SignedRecord {
     let hash = draft().hash(&chain());
     let mut signed = draft().sign(&chain(), &key(9));
-    signed.acknowledgements = vec![Acknowledgement::new(&chain(), ballot(), &hash, &key(1))];
+    signed.acknowledgements = vec![DraftAcknowledgement::new(
+        &chain(),
+        ballot(),
+        &hash,
+        &key(1),
+    )];
     signed
 }
 
@@ -214,8 +219,8 @@ pub(crate) fn records() -> Vec<Vec<u8>> {
     [record(), owned].iter().chain(&signed).map(borsh).collect()
 }
 
-fn founder() -> Founder {
-    Founder {
+fn founder() -> FoundingOwner {
+    FoundingOwner {
         name: "acme".parse().expect("it is a name"),
         key: key(20).public(),
         validators: (1..=4).map(|seed| key(seed).public()).collect(),
@@ -225,11 +230,12 @@ fn founder() -> Founder {
 fn owned_draft() -> EpochRecord {
     let mut record = draft();
     let mut ownership =
-        Founder::ownership(&[founder()], &record.members).expect("it lists the members");
-    ownership.owners[0].revoked = vec![Revocation::new(&chain(), key(5).public(), &key(20))];
+        FoundingOwner::ownership(&[founder()], &record.members).expect("it lists the members");
+    ownership.owners[0].node_revocations =
+        vec![Revocation::new(&chain(), key(5).public(), &key(20))];
     ownership.seats[1].tenure =
-        Tenure::Endorsed(Endorsement::new(&chain(), &member(2), &key(20)).signature);
-    ownership.seats[2].tenure = Tenure::Vacant;
+        SeatEntitlement::Endorsed(Endorsement::new(&chain(), &member(2), &key(20)).signature);
+    ownership.seats[2].tenure = SeatEntitlement::Vacant;
     record.ownership = Some(Box::new(ownership));
     record
 }
@@ -248,7 +254,7 @@ pub(crate) fn endorsements() -> Vec<Vec<u8>> {
 }
 
 pub(crate) fn owner_changes() -> Vec<Vec<u8>> {
-    let Founder { name, key, .. } = founder();
+    let FoundingOwner { name, key, .. } = founder();
     let changes = [
         OwnerChange::Init {
             owners: vec![founder()],
@@ -268,9 +274,9 @@ pub(crate) fn record_to_sign() -> Vec<Vec<u8>> {
 }
 
 pub(crate) fn proofs() -> Vec<Vec<u8>> {
-    let record = BlockProof::Record(Box::new(record()));
+    let record = FinalityProof::Record(Box::new(record()));
     vec![
-        borsh(&BlockProof::Certificate(certificate())),
+        borsh(&FinalityProof::Certificate(certificate())),
         borsh(&record),
     ]
 }
@@ -318,7 +324,13 @@ pub(crate) fn messages() -> Vec<Vec<u8>> {
         Payload::Decided(certificate()),
     ];
     payloads
-        .map(|payload| Message { copy: 5, payload }.encode())
+        .map(|payload| {
+            Message {
+                copy_number: 5,
+                payload,
+            }
+            .encode()
+        })
         .into()
 }
 
@@ -328,9 +340,9 @@ pub(crate) fn peer_heartbeats() -> Vec<Vec<u8>> {
         height: Height(7),
         validator: key(1).public(),
         sequence: 5,
-        votes: true,
-        wants_blocks: false,
-        exited: vec![key(2).public(), key(3).public()],
+        is_able_to_vote: true,
+        wants_frequent_blocks: false,
+        validators_seen_exiting: vec![key(2).public(), key(3).public()],
     };
     let signature = vote().signature;
     vec![
@@ -384,24 +396,29 @@ pub(crate) fn sync_response() -> Vec<Vec<u8>> {
     let decided = SyncBlock {
         records: Vec::new(),
         block: blocks().swap_remove(0).into(),
-        proof: BlockProof::Certificate(certificate()),
+        proof: FinalityProof::Certificate(certificate()),
     };
     let adopted = SyncBlock {
         records: vec![record()],
         block: blocks().swap_remove(1).into(),
-        proof: BlockProof::Record(Box::new(record())),
+        proof: FinalityProof::Record(Box::new(record())),
     };
     vec![network::encode_sync_response(vec![decided, adopted])]
 }
 
 pub(crate) fn snapshot_requests() -> Vec<Vec<u8>> {
     let head = Height(300);
-    let part = |part| borsh(&SnapshotRequest::Part { head, part });
+    let part = |part| {
+        borsh(&SnapshotRequest::Part {
+            target_height: head,
+            part,
+        })
+    };
     vec![
         borsh(&SnapshotRequest::Head(Some(head))),
         borsh(&SnapshotRequest::Epochs {
-            head,
-            after: Height(7),
+            target_height: head,
+            last_known_epoch_block: Height(7),
         }),
         part(PartRequest::Slots {
             account: [7; 32],
@@ -413,9 +430,9 @@ pub(crate) fn snapshot_requests() -> Vec<Vec<u8>> {
 
 fn served_block() -> ServedBlock {
     ServedBlock {
-        records: vec![record()],
+        epoch_records: vec![record()],
         block: blocks().swap_remove(1),
-        proof: BlockProof::Certificate(certificate()),
+        proof: FinalityProof::Certificate(certificate()),
     }
 }
 
@@ -435,11 +452,11 @@ pub(crate) fn follower_requests() -> Vec<Vec<u8>> {
 pub(crate) fn announcements() -> Vec<Vec<u8>> {
     let block = served_block();
     vec![borsh(&Announcement {
-        genesis: chain().genesis,
+        genesis: chain().genesis_hash,
         height: Height(7),
         epoch: Epoch(1),
         oldest: Height(1),
-        timeline: block.records.clone(),
+        timeline: block.epoch_records.clone(),
         blocks: vec![block],
     })]
 }
@@ -603,11 +620,11 @@ pub(crate) fn staged() -> Vec<Vec<u8>> {
 }
 
 pub(crate) fn promises() -> Vec<Vec<u8>> {
-    let lasting = borsh(&Promises {
-        provisional: None,
+    let lasting = borsh(&RegistryPromises {
+        provisional_appointment: None,
         accepted_start: Some(ballot().start),
         promised_ballot: Some(ballot()),
-        generation: 1,
+        authority_generation: 1,
     });
     let appointment = (1_u64, key(1).public(), Epoch(2));
     let tail = borsh(&(appointment, Some(ballot().start), 0_u64));
@@ -620,7 +637,7 @@ pub(crate) fn peer_book() -> Vec<Vec<u8>> {
 }
 
 pub(crate) fn token() -> Vec<Vec<u8>> {
-    let registry = TokenKey::derive(&key(9));
+    let registry = TokenDerivationKey::derive(&key(9));
     let ids = [
         TokenId::Issued([1; 8]),
         TokenId::Instance(NodeId::numbered(3)),
@@ -638,11 +655,11 @@ pub(crate) fn control_answer() -> Vec<Vec<u8>> {
     };
     vec![text(&ControlAnswer {
         node_id: NodeId::numbered(1),
-        number: 7,
+        directive_number: 7,
         refusal: Some(refused),
         recovery: Some(Box::new(RecoveryAnswer {
             newest_registry_start: Some(ballot().start),
-            promised: Some(ballot()),
+            promised_ballot: Some(ballot()),
             record: Some(Box::new(record())),
             statement: Some(Box::new(statement())),
             ..RecoveryAnswer::default()
@@ -695,16 +712,16 @@ pub(crate) fn genesis_summary() -> Vec<Vec<u8>> {
 /// What stands for a record and for a directive.
 pub(crate) fn short_forms() -> Vec<Vec<u8>> {
     let short = |subject| {
-        let form = ShortForm {
+        let form = ShortSigningPayload {
             subject,
-            number: 7,
-            digest: Hash([3; 32]),
+            message_number: 7,
+            full_payload_digest: Hash([3; 32]),
         };
         sign_bytes(domain::SHORT, &form)
     };
     vec![
-        short(ShortFormSubject::Record(chain())),
-        short(ShortFormSubject::Directive(7777)),
+        short(SignedMessageSubject::Record(chain())),
+        short(SignedMessageSubject::Directive(7777)),
     ]
 }
 

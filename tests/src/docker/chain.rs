@@ -67,10 +67,10 @@ impl DockerCluster {
             ensure!(
                 holds(&labels) && voting == labels.len(),
                 "{labels:?}, {voting} vote, about {:?}, recovery {:?}, decided {:?}",
-                status.plan,
+                status.planned_work,
                 status.recovery.map(|recovery| recovery.summary),
                 status
-                    .decisions
+                    .recent_decisions
                     .iter()
                     .map(|event| &event.message)
                     .collect::<Vec<_>>()

@@ -37,11 +37,11 @@ async fn wait_validators(
         let labels = this.validators().await?;
         let status: StatusResponse = this.get("/status").await?;
         ensure!(
-            holds(&labels) && status.plan.is_empty(),
+            holds(&labels) && status.planned_work.is_empty(),
             "{labels:?}, about {:?}, decided {:?}",
-            status.plan,
+            status.planned_work,
             status
-                .decisions
+                .recent_decisions
                 .iter()
                 .map(|event| &event.message)
                 .collect::<Vec<_>>()
@@ -138,8 +138,11 @@ async fn a_stranger_votes_only_once_it_is_approved() -> anyhow::Result<()> {
     let this = &cluster;
     wait::until("the stranger to have caught up", AGAIN, async || {
         let status: StatusResponse = this.get("/status").await?;
-        let waits = status.plan.iter().any(|notice| notice.code == "approval");
-        ensure!(waits, "{:?}", status.plan);
+        let waits = status
+            .planned_work
+            .iter()
+            .any(|notice| notice.code == "approval");
+        ensure!(waits, "{:?}", status.planned_work);
         Ok(())
     })
     .await?;
@@ -316,11 +319,11 @@ async fn a_program_that_cannot_run_is_started_seldom() -> anyhow::Result<()> {
     let status: axolotl_common::registry_api::StatusResponse = cluster.get("/status").await?;
     ensure!(
         status
-            .plan
+            .planned_work
             .iter()
             .any(|waits| waits.field("node") == Some(&"node5".into())),
         "a start that fails again and again is visible: {:?}",
-        status.plan
+        status.planned_work
     );
     wait::span(watched.saturating_sub(begun.elapsed())).await;
     let exits = events_of(&cluster, EventKind::Exited).await?;

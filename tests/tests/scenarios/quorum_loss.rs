@@ -73,7 +73,7 @@ async fn wait_for_too_few(cluster: &Cluster) -> anyhow::Result<()> {
         let recovery = status.recovery.as_ref().context("nothing is said")?;
         ensure!(
             recovery.phase == RecoveryPhase::Waiting
-                && (recovery.survivors, recovery.needed) == (1, 2)
+                && (recovery.survivor_count, recovery.required_survivors) == (1, 2)
                 && recovery.summary.code == "too_few",
             "{}",
             words(&status)
@@ -336,7 +336,7 @@ mod timed {
         let status: StatusResponse = hands.cluster.get("/status").await?;
         let recovery = status.recovery.as_ref().context("nothing is said")?;
         ensure!(
-            recovery.survivors == 2 && recovery.summary.code == "lacking",
+            recovery.survivor_count == 2 && recovery.summary.code == "lacking",
             "{}",
             words(&status)
         );

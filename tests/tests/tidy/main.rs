@@ -318,15 +318,15 @@ const DECIDERS: [&str; 17] = [
     "Draft",
     "Driver",
     "RecoveryHandler",
-    "BallotState",
+    "RecoveryBallotState",
     "RecordRejection",
     "ObservedCluster",
     "PendingRecord",
     "ValidatedRecord",
-    "Promises",
+    "RegistryPromises",
     "Recovery",
     "KernelState",
-    "Statement",
+    "SealStatement",
     "Validator",
 ];
 

@@ -13,7 +13,7 @@ use std::{
 };
 
 use axolotl_archive::{Archive, Credentials, Segment, Store, retain};
-use axolotl_chain::Timelines;
+use axolotl_chain::TimelineAncestry;
 use axolotl_common::{Hash, Height};
 
 const SEGMENTS: u64 = 3_000_000;
@@ -23,7 +23,7 @@ static LISTED: AtomicU64 = AtomicU64::new(0);
 fn next_page() -> String {
     let (done, timeline) = (
         LISTED.fetch_add(PAGE, Relaxed),
-        Timelines::default().current().into(),
+        TimelineAncestry::default().current().into(),
     );
     let mut page = String::from("<ListBucketResult>");
     for last in (done + 1..=done + PAGE).map(Height) {
@@ -102,7 +102,7 @@ async fn main() {
     let archive = Archive::open(store(&url), "password").unwrap();
     print_peak("unlocking the key");
     let started = Instant::now();
-    retain(&archive, &Timelines::default(), NonZeroUsize::MIN).unwrap();
+    retain(&archive, &TimelineAncestry::default(), NonZeroUsize::MIN).unwrap();
     print_peak(&format!(
         "retention over {} segments, {:.1?}",
         LISTED.load(Relaxed),

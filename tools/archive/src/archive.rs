@@ -12,10 +12,10 @@ use std::{
 };
 
 use axolotl_chain::{
-    Holdings, Position, RawBlock, ServedBlock, SnapshotContents, SnapshotFileError, Timeline,
-    Timelines, verify_history,
+    ChainEndSummary, HeldBlocks, RawBlock, ServedBlock, SnapshotContents, SnapshotFileError,
+    Timeline, TimelineAncestry, verify_history,
 };
-use axolotl_common::{BlockProof, Hash, Height, crypto::random_bytes};
+use axolotl_common::{FinalityProof, Hash, Height, crypto::random_bytes};
 use axolotl_ledger::ChainSpec;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -45,7 +45,7 @@ pub struct Branch {
     /// Its highest block, by the names of its objects.
     pub end: Height,
     /// Its highest block in an object that can be read.
-    pub newest: Option<Position>,
+    pub newest: Option<ChainEndSummary>,
     /// Whether the operator has given it up, so that a restore does not choose it.
     pub is_disowned: bool,
 }
@@ -60,7 +60,7 @@ pub struct Archive {
     damaged_bases: Mutex<BTreeSet<String>>,
     has_refused_write: AtomicBool,
     /// Set from the discovery of a fork until a node agrees with the archive again.
-    fork: Mutex<Option<BlockProof>>,
+    fork: Mutex<Option<FinalityProof>>,
 }
 
 fn locked_key(store: &Store) -> Result<Vec<u8>, ArchiveError> {
@@ -356,7 +356,7 @@ impl Archive {
             Ok(verified) => verified,
             Err(error) => return Ok(Err(error)),
         };
-        let holdings = Holdings {
+        let holdings = HeldBlocks {
             oldest_block: contents.oldest_block(),
             position: history.position(),
         };
@@ -416,7 +416,7 @@ impl Archive {
     /// Stores verified, consecutive blocks of one timeline, which end at `position`. There is at least one.
     pub(crate) fn put_segment(
         &self,
-        position: &Position,
+        position: &ChainEndSummary,
         blocks: &[ServedBlock],
     ) -> Result<(), ArchiveError> {
         let bytes =
@@ -427,7 +427,7 @@ impl Archive {
     pub(crate) fn read_segment(
         &self,
         download: Download<'_>,
-    ) -> Result<(Position, Vec<ServedBlock>), ArchiveError> {
+    ) -> Result<(ChainEndSummary, Vec<ServedBlock>), ArchiveError> {
         let name = download.name.clone();
         let bytes = self.read_all(download)?;
         let decode = || {
@@ -507,7 +507,7 @@ impl Archive {
     /// Streams the packs with blocks of a chain that end at `from` or above, the lowest first.
     pub fn packs<'a>(
         &'a self,
-        line: &'a Timelines,
+        line: &'a TimelineAncestry,
         from: Height,
     ) -> impl Iterator<Item = Result<Pack, ArchiveError>> + 'a {
         let timelines = [&Timeline::ORIGINAL].into_iter().chain(&line.0);
@@ -567,7 +567,7 @@ impl Archive {
     }
 
     /// Lists what [`Catalog::resume`] needs, which does not grow with the chain.
-    pub fn recent(&self, line: &Timelines) -> Result<Catalog, ArchiveError> {
+    pub fn recent(&self, line: &TimelineAncestry) -> Result<Catalog, ArchiveError> {
         let mut catalog = self.bases(&mut Vec::new())?;
         if let Some(from) = catalog.recent_bases(line).first().map(|base| base.height()) {
             let stem = TimelineId::from(line.at(from)).stem(from);
@@ -643,7 +643,7 @@ impl Archive {
     }
 
     /// Returns the proof of an archived block for which a node has shown another.
-    pub(crate) fn fork(&self) -> MutexGuard<'_, Option<BlockProof>> {
+    pub(crate) fn fork(&self) -> MutexGuard<'_, Option<FinalityProof>> {
         self.fork.lock()
     }
 
@@ -654,7 +654,7 @@ impl Archive {
     pub fn intact_segment(
         &self,
         segment: &Segment,
-    ) -> Result<Option<(Position, Vec<ServedBlock>)>, ArchiveError> {
+    ) -> Result<Option<(ChainEndSummary, Vec<ServedBlock>)>, ArchiveError> {
         unless_lost(
             self.store
                 .download(&segment.name())
@@ -688,7 +688,7 @@ impl Archive {
         catalog: &Catalog,
         timeline: TimelineId,
         lost: &mut Vec<ArchiveError>,
-    ) -> Result<Option<Position>, ArchiveError> {
+    ) -> Result<Option<ChainEndSummary>, ArchiveError> {
         let base = catalog
             .bases
             .iter()
@@ -720,7 +720,7 @@ fn unless_lost<T>(read: Result<T, ArchiveError>) -> Result<Option<T>, ArchiveErr
     }
 }
 
-fn segment_of(position: &Position, blocks: &[ServedBlock]) -> Segment {
+fn segment_of(position: &ChainEndSummary, blocks: &[ServedBlock]) -> Segment {
     Segment {
         timeline: position.timelines.current().into(),
         first: blocks

@@ -7,8 +7,10 @@ use std::{
     ops::RangeInclusive,
 };
 
-use axolotl_chain::{Holdings, Timeline, Timelines};
-use axolotl_common::{BlockRanges, Copies, Epoch, Hash, Height, copies::shared_blocks, disowned};
+use axolotl_chain::{HeldBlocks, Timeline, TimelineAncestry};
+use axolotl_common::{
+    BlockCopies, BlockRanges, Epoch, Hash, Height, copies::shared_blocks, disowned,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::Manifest;
@@ -36,7 +38,7 @@ pub struct TimelineId {
 impl From<Timeline> for TimelineId {
     fn from(timeline: Timeline) -> Self {
         let record = timeline
-            .record
+            .first_record_hash
             .0
             .first_chunk()
             .copied()
@@ -114,10 +116,13 @@ impl Segment {
     }
 
     /// Returns its last block that belongs to a chain, if its first one does.
-    fn end_on(&self, line: &Timelines) -> Option<Height> {
+    fn end_on(&self, line: &TimelineAncestry) -> Option<Height> {
         // Blocks above the start of a later timeline were abandoned.
-        let branches = line.0.iter().filter(|later| later.first > self.first);
-        let ends = branches.map(|later| Height(later.first.0 - 1));
+        let branches = line
+            .0
+            .iter()
+            .filter(|later| later.first_height > self.first);
+        let ends = branches.map(|later| Height(later.first_height.0 - 1));
         (self.timeline == line.at(self.first).into()).then(|| ends.fold(self.last, Height::min))
     }
 
@@ -177,7 +182,7 @@ impl Pack {
     }
 
     /// Returns its blocks that belong to a chain.
-    pub fn blocks_on(&self, line: &Timelines) -> BlockRanges {
+    pub fn blocks_on(&self, line: &TimelineAncestry) -> BlockRanges {
         let last = self.0.end_on(line);
         last.map_or_else(BlockRanges::default, |last| {
             BlockRanges::of(self.0.first, last)
@@ -193,7 +198,7 @@ pub struct Base {
     /// When it was started, seconds since 1970.
     pub taken: u64,
     /// Its blocks.
-    pub holdings: Holdings,
+    pub holdings: HeldBlocks,
 }
 
 impl Base {
@@ -352,7 +357,7 @@ impl Catalog {
             return !archived.is_empty();
         };
 
-        let mut own = Copies::default();
+        let mut own = BlockCopies::default();
         own.add(PACKS, self.packed(&lowest.holdings.position.timelines));
         for base in own_bases {
             own.add(&base.id, base.blocks());
@@ -369,7 +374,7 @@ impl Catalog {
     }
 
     /// Returns the bases that a chain went through, the lowest first.
-    pub fn bases_of(&self, line: &Timelines) -> Vec<&Base> {
+    pub fn bases_of(&self, line: &TimelineAncestry) -> Vec<&Base> {
         let is_on_line =
             |base: &&Base| line.includes_state_of(&base.holdings.position.timelines, base.height());
         let mut bases: Vec<&Base> = self.bases.iter().filter(is_on_line).collect();
@@ -380,7 +385,7 @@ impl Catalog {
     /// Returns the segments that continue a chain above a block without a gap, at most up to `target`.
     pub(crate) fn legs(
         &self,
-        line: &Timelines,
+        line: &TimelineAncestry,
         mut end: Height,
         target: Height,
     ) -> Vec<(Segment, Height)> {
@@ -399,7 +404,7 @@ impl Catalog {
     }
 
     /// Returns the route from a base that comes nearest to `target`.
-    pub fn route_from(&self, base: &Base, line: &Timelines, target: Height) -> Route {
+    pub fn route_from(&self, base: &Base, line: &TimelineAncestry, target: Height) -> Route {
         Route {
             base: base.clone(),
             legs: self.legs(line, base.height(), target),
@@ -407,7 +412,7 @@ impl Catalog {
     }
 
     /// Returns the route that comes nearest to `target`; of several, the shortest.
-    pub fn route(&self, line: &Timelines, target: Height) -> Option<Route> {
+    pub fn route(&self, line: &TimelineAncestry, target: Height) -> Option<Route> {
         let bases = self
             .bases_of(line)
             .into_iter()
@@ -417,7 +422,7 @@ impl Catalog {
     }
 
     /// Returns the blocks of a chain that are in packs.
-    pub fn packed(&self, line: &Timelines) -> BlockRanges {
+    pub fn packed(&self, line: &TimelineAncestry) -> BlockRanges {
         let ranges = self
             .packs
             .iter()
@@ -426,7 +431,7 @@ impl Catalog {
     }
 
     /// Returns the blocks of a chain that some manifest records as packed.
-    pub fn recorded(&self, line: &Timelines) -> BlockRanges {
+    pub fn recorded(&self, line: &TimelineAncestry) -> BlockRanges {
         self.manifests
             .iter()
             .map(|manifest| shared_blocks(line, manifest.line(), &manifest.packed))
@@ -434,7 +439,7 @@ impl Catalog {
     }
 
     /// Returns the blocks of a chain whose packs are gone.
-    pub fn lost_packs(&self, line: &Timelines) -> BlockRanges {
+    pub fn lost_packs(&self, line: &TimelineAncestry) -> BlockRanges {
         self.recorded(line).without(&self.packed(line))
     }
 
@@ -449,7 +454,7 @@ impl Catalog {
     }
 
     /// Returns what the manifest of the current timeline's newest base should say, if it says less.
-    pub fn updated_manifest(&self, line: &Timelines) -> Option<Manifest> {
+    pub fn updated_manifest(&self, line: &TimelineAncestry) -> Option<Manifest> {
         let is_own = |base: &&Base| base.timeline() == line.current().into();
         let newest = self.bases_of(line).into_iter().rfind(is_own)?;
 
@@ -464,7 +469,7 @@ impl Catalog {
     }
 
     /// Returns each base of a chain, the lowest first, with the segments that lead from it towards the next.
-    pub fn stages(&self, line: &Timelines) -> Vec<Route> {
+    pub fn stages(&self, line: &TimelineAncestry) -> Vec<Route> {
         let bases = self.bases_of(line);
         let ends = bases.iter().skip(1).map(|base| base.height());
         let stages = bases.iter().zip(ends.chain([Self::LATEST]));
@@ -475,26 +480,26 @@ impl Catalog {
 
     /// Returns what can bring back the blocks of a chain with their receipts: the packs, and each
     /// base, by its ID, with the segments that can be executed on its state.
-    pub fn copies(&self, line: &Timelines) -> Copies<String> {
+    pub fn copies(&self, line: &TimelineAncestry) -> BlockCopies<String> {
         let stages = self.stages(line).into_iter();
         let mut copies =
-            Copies::from_iter(stages.map(|stage| (stage.base.id.clone(), stage.blocks())));
+            BlockCopies::from_iter(stages.map(|stage| (stage.base.id.clone(), stage.blocks())));
         copies.add(PACKS.to_owned(), self.packed(line));
         copies
     }
 
     /// Returns the blocks of a chain that can come back with their receipts.
-    pub fn history(&self, line: &Timelines) -> BlockRanges {
+    pub fn history(&self, line: &TimelineAncestry) -> BlockRanges {
         self.copies(line).held_blocks()
     }
 
     /// Returns the lowest block that comes back with block `end` of a chain.
-    pub fn oldest_block(&self, line: &Timelines, end: Height) -> Option<Height> {
+    pub fn oldest_block(&self, line: &TimelineAncestry, end: Height) -> Option<Height> {
         self.copies(line).oldest_restorable(end)
     }
 
     /// Returns the heights of a chain that can be restored.
-    pub fn ranges(&self, line: &Timelines) -> Vec<RangeInclusive<Height>> {
+    pub fn ranges(&self, line: &TimelineAncestry) -> Vec<RangeInclusive<Height>> {
         let mut ranges: Vec<RangeInclusive<Height>> = Vec::new();
         for base in self.bases_of(line) {
             if ranges
@@ -510,7 +515,7 @@ impl Catalog {
     }
 
     /// Returns the restorable heights on both sides of each gap that shows a lost segment of a chain's own timeline.
-    pub fn breaks(&self, line: &Timelines) -> Vec<(Height, Height)> {
+    pub fn breaks(&self, line: &TimelineAncestry) -> Vec<(Height, Height)> {
         let (timeline, history) = (TimelineId::from(line.current()), self.history(line));
         let is_break = |(good, next): &(Height, Height)| {
             // Bases that were taken without --follow have no segments between them.
@@ -558,7 +563,7 @@ impl Catalog {
 
     /// Returns the route that a writer continues from nodes that hold the blocks from `oldest` on; `None` if it needs a new base.
     /// It starts at the last base but one, so that a gap below the last base is filled too.
-    pub fn resume(&self, line: &Timelines, oldest: Height) -> Option<Route> {
+    pub fn resume(&self, line: &TimelineAncestry, oldest: Height) -> Option<Route> {
         let routes = self
             .recent_bases(line)
             .into_iter()
@@ -568,7 +573,7 @@ impl Catalog {
             .find(|route| route.end().next() >= oldest)
     }
 
-    pub(crate) fn recent_bases(&self, line: &Timelines) -> Vec<&Base> {
+    pub(crate) fn recent_bases(&self, line: &TimelineAncestry) -> Vec<&Base> {
         let mut bases = self.bases_of(line);
         // Retention may have deleted the segments that lead here from a parent timeline.
         let timeline = bases.last().map(|base| base.timeline());

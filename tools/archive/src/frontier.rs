@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use axolotl_chain::{Position, Timelines};
+use axolotl_chain::{ChainEndSummary, TimelineAncestry};
 use axolotl_common::{CommitCertificate, Epoch, Hash, Height, registry_api::ArchiveEnd};
 
 use crate::{Archive, ArchiveError, Segment, TimelineId, catalog::BLOCKS};
@@ -12,14 +12,14 @@ use crate::{Archive, ArchiveError, Segment, TimelineId, catalog::BLOCKS};
 /// Follows the end of an archive. After the first look, the work depends only on what others have written since.
 pub struct FrontierWatch {
     archive: Arc<Archive>,
-    newest: Option<Position>,
+    newest: Option<ChainEndSummary>,
     /// The last report, and the registry's epoch that it was made for.
     report: Option<(Epoch, ArchiveEnd)>,
     /// Whether this process has archived blocks that no report includes.
     has_skipped: bool,
 }
 
-fn rank(position: &Position) -> (TimelineId, Height, Epoch) {
+fn rank(position: &ChainEndSummary) -> (TimelineId, Height, Epoch) {
     (
         position.timelines.current().into(),
         position.height,
@@ -44,12 +44,12 @@ impl FrontierWatch {
     }
 
     /// Returns the timelines that lead to the latest one.
-    pub fn line(&self) -> Option<&Timelines> {
+    pub fn line(&self) -> Option<&TimelineAncestry> {
         self.newest.as_ref().map(|newest| &newest.timelines)
     }
 
     /// Lets the next look skip everything up to a position that this process has archived.
-    pub fn skip_to(&mut self, position: &Position) {
+    pub fn skip_to(&mut self, position: &ChainEndSummary) {
         self.has_skipped = true;
         self.note(position);
     }
@@ -62,7 +62,7 @@ impl FrontierWatch {
         }
     }
 
-    fn note(&mut self, position: &Position) {
+    fn note(&mut self, position: &ChainEndSummary) {
         if Some(rank(position)) > self.newest.as_ref().map(rank) {
             self.newest = Some(position.clone());
         }
@@ -92,7 +92,8 @@ impl FrontierWatch {
         let mut end = found.inspect_err(|_| self.newest = before)?;
         self.report = Some((epoch, end.clone()));
         if let Some(proof) = &*self.archive.fork() {
-            (end.fork, end.certificate) = (Some(proof.height()), proof.certificate().cloned());
+            (end.diverges_at_height, end.certificate) =
+                (Some(proof.height()), proof.certificate().cloned());
         }
         Ok(end)
     }
@@ -227,7 +228,7 @@ fn end_of_epoch(archive: &Archive, epoch: Epoch) -> Result<ArchiveEnd, ArchiveEr
 ///
 /// # Errors
 /// [`ArchiveError::Forked`] if they differ.
-pub fn compare(archive: &Archive, position: &Position) -> Result<(), ArchiveError> {
+pub fn compare(archive: &Archive, position: &ChainEndSummary) -> Result<(), ArchiveError> {
     let timeline = position.timelines.at(position.height).into();
     compare_blocks(archive, timeline, position.height, &[position.hash]).map(drop)
 }

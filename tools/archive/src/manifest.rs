@@ -5,7 +5,7 @@
 //! that record. Packs never expire, so a record stays true, even while a release that writes none
 //! continues the archive. Only [`forget_lost_packs`] lowers one.
 
-use axolotl_chain::Timelines;
+use axolotl_chain::TimelineAncestry;
 use axolotl_common::BlockRanges;
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +24,7 @@ pub struct Manifest {
 
 impl Manifest {
     /// Returns the timelines of its chain.
-    pub fn line(&self) -> &Timelines {
+    pub fn line(&self) -> &TimelineAncestry {
         &self.base.holdings.position.timelines
     }
 
@@ -48,7 +48,7 @@ impl Manifest {
 /// When the storage fails.
 pub fn record_packs(
     archive: &Archive,
-    line: &Timelines,
+    line: &TimelineAncestry,
     catalog: &mut Catalog,
 ) -> Result<(), ArchiveError> {
     if catalog.updated_manifest(line).is_none() {

@@ -3,9 +3,9 @@
 use std::{ops::RangeInclusive, sync::Arc};
 
 use axolotl_chain::{
-    BlockResults, HistoryVerifier, Position, RawBlock, Timelines, UnverifiedBlock,
+    BlockResults, ChainEndSummary, HistoryVerifier, RawBlock, TimelineAncestry, UnverifiedBlock,
 };
-use axolotl_common::{BlockProof, BlockRanges, Height};
+use axolotl_common::{BlockRanges, FinalityProof, Height};
 use axolotl_ledger::ChainSpec;
 
 use crate::{
@@ -17,13 +17,13 @@ const VERSION: u8 = 1;
 const PACK_BYTES: usize = 16 << 20;
 
 /// An encoded block, its proof and its results.
-type Entry = (Vec<u8>, BlockProof, BlockResults);
+type Entry = (Vec<u8>, FinalityProof, BlockResults);
 
 /// Turns a node's stream of blocks with their results into packs. It verifies certificates and receipts, so that the archive's key
 /// vouches for them afterwards.
 pub struct PackWriter<'a> {
     archive: &'a Archive,
-    line: &'a Timelines,
+    line: &'a TimelineAncestry,
     history: HistoryVerifier,
     /// The blocks that are still to come.
     wanted: RangeInclusive<Height>,
@@ -32,7 +32,7 @@ pub struct PackWriter<'a> {
     pending: Vec<Entry>,
     pending_bytes: usize,
     /// The last pending block.
-    position: Option<Position>,
+    position: Option<ChainEndSummary>,
     written: Vec<Pack>,
 }
 
@@ -41,7 +41,7 @@ impl<'a> PackWriter<'a> {
     pub fn new(
         archive: &'a Archive,
         spec: Arc<ChainSpec>,
-        line: &'a Timelines,
+        line: &'a TimelineAncestry,
         wanted: RangeInclusive<Height>,
     ) -> Self {
         Self {
@@ -62,7 +62,7 @@ impl<'a> PackWriter<'a> {
     pub fn replacing(
         archive: &'a Archive,
         spec: Arc<ChainSpec>,
-        line: &'a Timelines,
+        line: &'a TimelineAncestry,
         pack: Pack,
     ) -> Self {
         let last = pack.blocks_on(line).last().unwrap_or_default();
@@ -101,7 +101,7 @@ impl<'a> PackWriter<'a> {
             return Err(WriteError::Gap(next));
         }
         self.history
-            .follow_with_receipts(&block, &results.receipts)?;
+            .follow_with_receipts(&block, &results.encoded_receipts)?;
         let position = position_on(self.line, &self.history)?;
         if self.line.at(height) != self.line.at(Height(height.0 - 1)) {
             self.flush()?;
@@ -167,7 +167,7 @@ pub fn read_pack(archive: &Archive, pack: &Pack) -> Result<Vec<UnverifiedBlock>,
         proofs()
             .map(|proof| proof.height().0)
             .eq(named.first.0..=named.last.0)
-            && proofs().next_back().and_then(BlockProof::block) == Some(named.hash)
+            && proofs().next_back().and_then(FinalityProof::block) == Some(named.hash)
     };
     let entries = bytes
         .strip_prefix(&[VERSION])
@@ -178,8 +178,8 @@ pub fn read_pack(archive: &Archive, pack: &Pack) -> Result<Vec<UnverifiedBlock>,
     let block = |(block, proof, results): Entry| UnverifiedBlock {
         block: block.into(),
         proof,
-        receipts: Some(results.receipts.into()),
-        failures: results.failures,
+        receipts: Some(results.encoded_receipts.into()),
+        revert_reasons: results.encoded_revert_reasons,
     };
     Ok(entries.into_iter().map(block).collect())
 }
@@ -190,7 +190,7 @@ pub fn read_pack(archive: &Archive, pack: &Pack) -> Result<Vec<UnverifiedBlock>,
 /// When the storage fails.
 pub fn intact_packs(
     archive: &Archive,
-    line: &Timelines,
+    line: &TimelineAncestry,
     blocks: &BlockRanges,
 ) -> Result<BlockRanges, ArchiveError> {
     let mut intact = BlockRanges::default();

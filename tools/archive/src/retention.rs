@@ -4,7 +4,7 @@ mod expired;
 
 use std::{io, num::NonZeroUsize};
 
-use axolotl_chain::Timelines;
+use axolotl_chain::TimelineAncestry;
 use axolotl_common::{BlockRanges, Height};
 
 pub use self::expired::Expired;
@@ -16,7 +16,11 @@ use crate::{
 ///
 /// # Errors
 /// When the storage fails, or an object that would become the only copy is damaged. Nothing is lost then.
-pub fn retain(archive: &Archive, line: &Timelines, keep: NonZeroUsize) -> Result<(), ArchiveError> {
+pub fn retain(
+    archive: &Archive,
+    line: &TimelineAncestry,
+    keep: NonZeroUsize,
+) -> Result<(), ArchiveError> {
     let timeline = TimelineId::from(line.current());
     archive.remove_unfinished(BASES);
     let mut catalog = archive.outline()?;
@@ -79,7 +83,7 @@ fn runs(merged: &[Pack], blocks: &BlockRanges) -> Vec<Pack> {
 fn read_back(
     archive: &Archive,
     remaining: &Catalog,
-    line: &Timelines,
+    line: &TimelineAncestry,
     keep: NonZeroUsize,
     mut unpacked: BlockRanges,
 ) -> Result<(), ArchiveError> {
@@ -111,7 +115,7 @@ fn read_back(
 fn read_through(
     archive: &Archive,
     base: &Base,
-    line: &Timelines,
+    line: &TimelineAncestry,
     target: Height,
 ) -> Result<(), ArchiveError> {
     archive

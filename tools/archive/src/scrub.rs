@@ -11,8 +11,8 @@ use std::{
     sync::Arc,
 };
 
-use axolotl_chain::{Holdings, RawBlock, Timelines, verify_history};
-use axolotl_common::{BlockRanges, Copies, Height};
+use axolotl_chain::{HeldBlocks, RawBlock, TimelineAncestry, verify_history};
+use axolotl_common::{BlockCopies, BlockRanges, Height};
 use axolotl_ledger::ChainSpec;
 
 use crate::{
@@ -74,7 +74,7 @@ pub struct Scrub<'a> {
     /// Its chain.
     pub spec: &'a Arc<ChainSpec>,
     /// The writer's timelines.
-    pub line: &'a Timelines,
+    pub line: &'a TimelineAncestry,
     /// The bases that retention keeps. Below them, it deletes the segments that packs cover.
     pub keep: Option<NonZeroUsize>,
     /// Called with the bytes that were read; it may sleep.
@@ -345,7 +345,7 @@ impl Scrub<'_> {
                 .next()
                 .and_then(|time| time.parse().ok())
                 .unwrap_or_default(),
-            holdings: Holdings {
+            holdings: HeldBlocks {
                 oldest_block: contents.oldest_block(),
                 position: history.position(),
             },
@@ -355,7 +355,7 @@ impl Scrub<'_> {
     /// Deletes a damaged base, unless it may hold the only copy of a block. Returns whether the archive does without it.
     pub fn discard(&self, damaged: &Base) -> Result<bool, ArchiveError> {
         let (catalog, store) = (self.archive.outline()?, &self.archive.store);
-        let mut others = Copies::default();
+        let mut others = BlockCopies::default();
         for base in catalog.bases_of(self.line) {
             if base.id != damaged.id {
                 let route = catalog.route_from(base, self.line, damaged.height());

@@ -2,7 +2,9 @@
 
 use std::{io::Read, sync::Arc};
 
-use axolotl_chain::{HistoryVerifier, Position, Timelines, verify_history, verify_state};
+use axolotl_chain::{
+    ChainEndSummary, HistoryVerifier, TimelineAncestry, verify_history, verify_state,
+};
 use axolotl_common::Height;
 use axolotl_ledger::ChainSpec;
 
@@ -31,9 +33,9 @@ impl Verifier<'_> {
     /// When the storage fails.
     pub fn route(
         &mut self,
-        line: &Timelines,
+        line: &TimelineAncestry,
         target: Height,
-    ) -> Result<Option<(Route, Position)>, ArchiveError> {
+    ) -> Result<Option<(Route, ChainEndSummary)>, ArchiveError> {
         self.first_intact(|catalog| catalog.route(line, target), verify_base_state)
     }
 
@@ -41,7 +43,7 @@ impl Verifier<'_> {
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn all(&mut self, line: &Timelines) -> Result<(), ArchiveError> {
+    pub fn all(&mut self, line: &TimelineAncestry) -> Result<(), ArchiveError> {
         let bases: Vec<_> = self.catalog.bases_of(line).into_iter().cloned().collect();
         let mut target = Catalog::LATEST;
         for base in bases.iter().rev() {
@@ -74,7 +76,7 @@ impl Verifier<'_> {
         &mut self,
         find: impl Fn(&Catalog) -> Option<Route>,
         check: BaseCheck,
-    ) -> Result<Option<(Route, Position)>, ArchiveError> {
+    ) -> Result<Option<(Route, ChainEndSummary)>, ArchiveError> {
         while let Some(route) = find(self.catalog) {
             match self.follow(&route, check) {
                 Ok(position) => return Ok(Some((route, position))),
@@ -91,7 +93,7 @@ impl Verifier<'_> {
         Ok(None)
     }
 
-    fn follow(&self, route: &Route, check: BaseCheck) -> Result<Position, ArchiveError> {
+    fn follow(&self, route: &Route, check: BaseCheck) -> Result<ChainEndSummary, ArchiveError> {
         let base = &route.base;
         (self.progress)(base.height());
         let mut history = self

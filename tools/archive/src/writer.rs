@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use axolotl_chain::{FollowFault, HistoryVerifier, Position, RawBlock, ServedBlock, Timelines};
+use axolotl_chain::{
+    ChainEndSummary, EpochFollowFault, HistoryVerifier, RawBlock, ServedBlock, TimelineAncestry,
+};
 use axolotl_common::{Hash, Height};
 use axolotl_ledger::ChainSpec;
 
@@ -19,7 +21,7 @@ pub enum WriteError {
     Archive(#[from] ArchiveError),
     /// The validators did not finalise it.
     #[error(transparent)]
-    Unproven(#[from] FollowFault),
+    Unproven(#[from] EpochFollowFault),
     /// The stream left out a block.
     #[error("it no longer has block {0}")]
     Gap(Height),
@@ -30,15 +32,15 @@ pub enum WriteError {
 
 /// Returns the position of a stream's last block, which must belong to the chain on `line`.
 pub(crate) fn position_on(
-    line: &Timelines,
+    line: &TimelineAncestry,
     history: &HistoryVerifier,
-) -> Result<Position, WriteError> {
+) -> Result<ChainEndSummary, WriteError> {
     // A node may have an adopted block with its certificate, and then shows the record one block later.
-    let position = Position {
+    let position = ChainEndSummary {
         timelines: line.up_to(history.height()),
         ..history.position()
     };
-    let is_adopted = position.timelines.current().adopts == Some(position.hash);
+    let is_adopted = position.timelines.current().adopted_block_hash == Some(position.hash);
     match *history.timelines() == position.timelines || is_adopted {
         true => Ok(position),
         false => Err(WriteError::OtherTimeline),
@@ -49,12 +51,12 @@ pub(crate) fn position_on(
 pub struct SegmentWriter {
     archive: Arc<Archive>,
     spec: Arc<ChainSpec>,
-    line: Timelines,
+    line: TimelineAncestry,
     history: HistoryVerifier,
     /// The last block that is stored or pending, with its hash if that is known.
     end: (Height, Option<Hash>),
     /// The same, once a stream has shown it.
-    position: Option<Position>,
+    position: Option<ChainEndSummary>,
     pending: Vec<ServedBlock>,
     pending_bytes: usize,
     /// The damaged segment that it writes again, under the same name.
@@ -68,7 +70,7 @@ impl SegmentWriter {
     pub fn new(
         archive: Arc<Archive>,
         spec: Arc<ChainSpec>,
-        line: Timelines,
+        line: TimelineAncestry,
         route: &Route,
     ) -> Self {
         Self::above(archive, spec, line, (route.end(), route.hash()))
@@ -78,7 +80,7 @@ impl SegmentWriter {
     pub fn filling(
         archive: Arc<Archive>,
         spec: Arc<ChainSpec>,
-        line: Timelines,
+        line: TimelineAncestry,
         hole: &Hole,
     ) -> Self {
         let end = Height(hole.heights.start().0.saturating_sub(1));
@@ -91,7 +93,7 @@ impl SegmentWriter {
     fn above(
         archive: Arc<Archive>,
         spec: Arc<ChainSpec>,
-        line: Timelines,
+        line: TimelineAncestry,
         end: (Height, Option<Hash>),
     ) -> Self {
         let history = HistoryVerifier::new(spec.clone());
@@ -149,7 +151,7 @@ impl SegmentWriter {
     }
 
     /// Returns the error for a block that differs from the one in an object's name or manifest.
-    fn forked(&self, position: &Position) -> WriteError {
+    fn forked(&self, position: &ChainEndSummary) -> WriteError {
         compare(&self.archive, position)
             .err()
             .unwrap_or(ArchiveError::Forked(position.height))
@@ -160,7 +162,7 @@ impl SegmentWriter {
     ///
     /// # Errors
     /// When the storage fails, or another writer has stored other blocks. The blocks stay pending.
-    pub fn flush(&mut self) -> Result<Option<&Position>, ArchiveError> {
+    pub fn flush(&mut self) -> Result<Option<&ChainEndSummary>, ArchiveError> {
         if let Some(position) = self.position.as_ref().filter(|_| !self.pending.is_empty()) {
             // A machine that is reverted with its memory resumes right here, with no start and no timeout to notice that by.
             let hashes =

@@ -33,8 +33,8 @@ use axolotl_common::{
         DEFAULT_GAS_LIMIT, DEFAULT_MAX_LOG_BYTES, EXCHANGE_MS, MAX_BLOCK_RECORD_BYTES,
         SLOWEST_GAS_PER_MS, check_execution_time, executable_gas,
     },
-    owners::Founder,
-    params::FeeMultiple,
+    owners::FoundingOwner,
+    params::MaxBaseFeeMultiple,
 };
 use axolotl_ledger::{ChainSpec, TemplateFile, amount::ether, findings_in};
 use axolotl_service::user_file;
@@ -127,7 +127,7 @@ pub struct OfflineArgs {
     /// An organisation that owns seats: its name, its owner key (`axolotl owner new-key`), and the key of each of its
     /// validators. Repeat for each; every validator then needs an owner.
     #[arg(long = "owner", value_name = "NAME,KEY,VALIDATOR")]
-    owners: Vec<Founder>,
+    owners: Vec<FoundingOwner>,
     /// What validators enforce in a quorum recovery [default: crash]. Under byzantine the registry's operator cannot fork the chain,
     /// but only 3, 6, 9, ... validators recover automatically.
     #[arg(long, value_name = "MODEL", requires = "owners", value_parser = fault_model)]
@@ -225,7 +225,7 @@ pub struct MakeArgs {
         default_value = "1",
         default_value_if("no_exit_veto", "true", "none")
     )]
-    max_base_fee_multiple: FeeMultiple,
+    max_base_fee_multiple: MaxBaseFeeMultiple,
     /// Block gas limit. By default what a round has time to execute: 17 Mgas/s for 1.2 s.
     #[arg(long, default_value_t = DEFAULT_GAS_LIMIT, value_name = "GAS", value_parser = user_file::value::number)]
     gas_limit: u64,
@@ -448,7 +448,7 @@ fn check(
     args: &FileArgs,
 ) -> anyhow::Result<()> {
     let timing = &spec.genesis.axolotl().timing;
-    let hash = (!is_template).then_some(spec.chain.genesis);
+    let hash = (!is_template).then_some(spec.chain.genesis_hash);
     let block_hash = (!is_template).then(|| spec.genesis_block.header.hash_slow());
     let executable = executable_gas(timing);
     let record = spec.block_limits().largest_record();
@@ -504,12 +504,12 @@ fn check(
                     "{} of {MAX_BLOCK_RECORD_BYTES} bytes on disk (block {} + epoch record {} + proof {} + logs {} \
                      + receipts {} + prefix {})",
                     record.total(),
-                    record.block,
-                    record.epoch_record,
-                    record.proof,
-                    record.logs,
-                    record.receipts,
-                    record.prefix
+                    record.block_bytes,
+                    record.epoch_record_bytes,
+                    record.proof_bytes,
+                    record.log_bytes,
+                    record.receipt_bytes,
+                    record.prefix_bytes
                 ),
             ),
         ]))?;
@@ -700,7 +700,7 @@ fn summary(spec: &ChainSpec, funds: &Funds) -> Value {
     json!({
         "chain_id": spec.chain.id,
         "origin": spec.origin(),
-        "genesis_hash": spec.chain.genesis,
+        "genesis_hash": spec.chain.genesis_hash,
         "block_hash": spec.genesis_block.header.hash_slow(),
         "timestamp": spec.genesis_block.header.timestamp,
         "gas_limit": spec.gas_limit,
@@ -742,7 +742,7 @@ fn render(spec: &ChainSpec, funds: &Funds) -> String {
     });
     let mut text = table::facts(&[
         ("Chain id", spec.chain.id.to_string()),
-        ("Genesis hash", spec.chain.genesis.to_string()),
+        ("Genesis hash", spec.chain.genesis_hash.to_string()),
         (
             &format!("Block {}", spec.origin()),
             header.hash_slow().to_string(),
@@ -785,7 +785,7 @@ fn render(spec: &ChainSpec, funds: &Funds) -> String {
         false,
     ));
     if !axolotl.owners.is_empty() {
-        let row = |owner: &Founder| {
+        let row = |owner: &FoundingOwner| {
             let own = axolotl
                 .validators
                 .iter()

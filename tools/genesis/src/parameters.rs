@@ -1,7 +1,7 @@
 //! Size limits and rewards of a chain, as flags of `axolotl genesis` say them.
 
 use axolotl_client::options::WalletArgs;
-use axolotl_common::params::FeeMultiple;
+use axolotl_common::params::MaxBaseFeeMultiple;
 use axolotl_ledger::amount::Amount;
 use axolotl_service::user_file;
 use clap::Args;
@@ -22,7 +22,7 @@ pub struct ParameterArgs {
     /// Highest base fee, as a multiple of the floor: 1 is a fixed fee, `none` is EIP-1559 without a bound [default: 1; an
     /// import follows the old chain].
     #[arg(long, value_name = "MULTIPLE")]
-    max_base_fee_multiple: Option<FeeMultiple>,
+    max_base_fee_multiple: Option<MaxBaseFeeMultiple>,
     /// Account that receives base fees, tips and the block reward. Without one, base fees are burned.
     #[arg(long, value_name = "ADDRESS")]
     fee_recipient: Option<String>,

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 use axolotl_client::{json_rpc::JsonRpc, options::OutputArgs, output};
 use axolotl_common::{
-    Appointment, Decision, PublicKey, ValidatorSet,
+    Appointment, ApprovableDecision, PublicKey, ValidatorSet,
     authority::{AppointmentFile, MAX_GENERATION_STEP},
     membership::follow_records,
     owners::OwnerFault,
@@ -37,7 +37,7 @@ impl<'a> Nomination<'a> {
         };
         let file = read_decision(path)?.unwrap_or(AppointmentFile {
             appointment,
-            records: None,
+            records_since_genesis: None,
         });
         let found = file.appointment.authority();
         ensure!(
@@ -56,8 +56,14 @@ impl<'a> Nomination<'a> {
 
     fn validators(&self) -> anyhow::Result<ValidatorSet> {
         let genesis = &self.approver.spec.genesis;
-        follow_records(genesis, self.file.records.as_deref().unwrap_or_default())
-            .context("the records and --genesis are not of one chain")
+        follow_records(
+            genesis,
+            self.file
+                .records_since_genesis
+                .as_deref()
+                .unwrap_or_default(),
+        )
+        .context("the records and --genesis are not of one chain")
     }
 
     /// Signs for the current owner set. Only the first owner needs a node: the file then has the chain's records.
@@ -66,11 +72,12 @@ impl<'a> Nomination<'a> {
         node: impl FnOnce() -> anyhow::Result<JsonRpc>,
         log: &RecordsArgs,
     ) -> anyhow::Result<()> {
-        if self.file.records.is_none() {
+        if self.file.records_since_genesis.is_none() {
             let past = async { history::fetch(&node()?).await }
                 .await
                 .context("the first owner to sign needs a node, to learn the current owners")?;
-            self.file.records = Some(past.into_iter().map(|change| change.signed).collect());
+            self.file.records_since_genesis =
+                Some(past.into_iter().map(|change| change.signed).collect());
         }
         let (set, key) = (self.validators()?, &self.approver.key);
         let (owners, charter) = set.ownership().zip(set.charter()).context(
@@ -98,7 +105,11 @@ impl<'a> Nomination<'a> {
         self.sign(self.file.appointment.decision(), log).await
     }
 
-    async fn sign(&mut self, decision: Decision, log: &RecordsArgs) -> anyhow::Result<()> {
+    async fn sign(
+        &mut self,
+        decision: ApprovableDecision,
+        log: &RecordsArgs,
+    ) -> anyhow::Result<()> {
         let (chain, key) = (&self.approver.spec.chain, &self.approver.key);
         log.reserve_generation(key.path(), chain, &self.file.appointment)?;
         key.approve(chain, &decision, &mut self.file.appointment.approvals)
@@ -124,7 +135,10 @@ impl<'a> Nomination<'a> {
             )
         });
         let seats = match of_owners {
-            Some(Err(OwnerFault::NotApproved { have, needed })) => needed - have,
+            Some(Err(OwnerFault::NotApproved {
+                approving_seats: have,
+                required_seats: needed,
+            })) => needed - have,
             _ => 0,
         };
         let signers = appointment_approvers(

@@ -8,7 +8,7 @@ use axolotl_client::{
     options::{OutputArgs, RpcArgs, advise},
     output, table,
 };
-use axolotl_common::{Epoch, registry_api::PastChange, text::printable};
+use axolotl_common::{Epoch, registry_api::PastEpochChange, text::printable};
 use axolotl_settings::Sources;
 use clap::Args;
 use serde_json::json;
@@ -24,13 +24,13 @@ pub struct HistoryArgs {
     output: OutputArgs,
 }
 
-pub(super) async fn page(node: &JsonRpc, after: Epoch) -> Result<Vec<PastChange>, RpcError> {
+pub(super) async fn page(node: &JsonRpc, after: Epoch) -> Result<Vec<PastEpochChange>, RpcError> {
     node.get("axolotl_getEpochRecords", json!([after])).await
 }
 
 /// Returns all changes since the genesis.
-pub(super) async fn fetch(node: &JsonRpc) -> anyhow::Result<Vec<PastChange>> {
-    let mut all: Vec<PastChange> = Vec::new();
+pub(super) async fn fetch(node: &JsonRpc) -> anyhow::Result<Vec<PastEpochChange>> {
+    let mut all: Vec<PastEpochChange> = Vec::new();
     loop {
         let page = page(node, all.last().map_or(Epoch(0), |last| last.epoch))
             .await
@@ -40,7 +40,8 @@ pub(super) async fn fetch(node: &JsonRpc) -> anyhow::Result<Vec<PastChange>> {
         }
         for change in page {
             let follows = all.last().is_none_or(|last| {
-                change.signed.record.succeeds == last.record && change.epoch > last.epoch
+                change.signed.record.predecessor_hash == last.record_hash
+                    && change.epoch > last.epoch
             });
             ensure!(
                 follows,
@@ -61,7 +62,7 @@ pub(crate) async fn run(args: &HistoryArgs, sources: &Sources) -> anyhow::Result
     if all.is_empty() {
         return output::print("Nothing has changed since the genesis.\n");
     }
-    let row = |past: &PastChange| {
+    let row = |past: &PastEpochChange| {
         let time = UNIX_EPOCH
             .checked_add(Duration::from_secs(past.timestamp))
             .map(output::time_text);
@@ -75,7 +76,7 @@ pub(crate) async fn run(args: &HistoryArgs, sources: &Sources) -> anyhow::Result
             past.height.to_string(),
             time.unwrap_or_default(),
             approvers,
-            past.change.clone(),
+            past.change_description.clone(),
         ]
         .map(table::plain)
     };

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow};
-use axolotl_common::{Approval, ChainRef, Decision, PublicKey, Signature};
+use axolotl_common::{ApprovableDecision, Approval, ChainRef, PublicKey, Signature};
 use axolotl_registry::signing::{AuthorityKey, SigningCommand, SigningFault};
 use clap::Args;
 
@@ -88,7 +88,7 @@ impl SigningKey {
     pub(crate) async fn approve(
         &self,
         chain: &ChainRef,
-        decision: &Decision,
+        decision: &ApprovableDecision,
         approvals: &mut Vec<Approval>,
     ) -> anyhow::Result<Approval> {
         let approval = Approval {

@@ -11,9 +11,9 @@ use axolotl_client::{
     options::{RpcArgs, advise},
 };
 use axolotl_common::{
-    Approval, Decision, Hash,
+    ApprovableDecision, Approval, Hash,
     authority::MAX_OFFLINE_KEYS,
-    registry_api::{ChangeReport, NodeSelfStatus},
+    registry_api::{NodeSelfStatus, PendingRecordReport},
 };
 use axolotl_jsonrpc::error::ErrorKind;
 use axolotl_settings::Sources;
@@ -67,11 +67,11 @@ impl Pending {
         change: &Reviewed,
         key: &SigningKey,
     ) -> anyhow::Result<(Approval, String)> {
-        let (hash, mut review) = (change.report.record, change.review.clone());
+        let (hash, mut review) = (change.report.record_hash, change.review.clone());
         let approval = key
             .approve(
                 &change.chain,
-                &Decision::Record { hash },
+                &ApprovableDecision::Record { hash },
                 &mut review.signed.approvals,
             )
             .await?;
@@ -79,9 +79,9 @@ impl Pending {
             Self::Node(node) => deliver(node, change, &[approval]).await?,
             Self::File(file) => {
                 let mut all = in_file(file)?;
-                all.retain(|other| other.report.record != hash);
+                all.retain(|other| other.report.record_hash != hash);
                 all.push(
-                    ChangeReport {
+                    PendingRecordReport {
                         review: Some(Box::new(review)),
                         waits_for: None,
                         ..change.report.clone()
@@ -107,11 +107,15 @@ async fn at_node(node: &JsonRpc) -> anyhow::Result<Vec<Reviewed>> {
         ),
         status => status.map_err(advise)?,
     };
-    status.changes.into_iter().map(Reviewed::try_from).collect()
+    status
+        .pending_records
+        .into_iter()
+        .map(Reviewed::try_from)
+        .collect()
 }
 
 fn in_file(file: &Path) -> anyhow::Result<Vec<Reviewed>> {
-    let reports: Option<Vec<ChangeReport>> =
+    let reports: Option<Vec<PendingRecordReport>> =
         read_decision(file).context("expected the output of `changes --json`")?;
     let reports = reports.with_context(|| format!("{}: there is no such file", file.display()))?;
     reports.into_iter().map(Reviewed::try_from).collect()
@@ -122,10 +126,10 @@ pub(crate) async fn submit(node: &JsonRpc, file: &Path) -> anyhow::Result<Vec<(H
     let mut states = Vec::new();
     for change in in_file(file)?
         .iter()
-        .filter(|change| change.report.approvals > 0)
+        .filter(|change| change.report.approval_count > 0)
     {
         states.push((
-            change.report.record,
+            change.report.record_hash,
             deliver(node, change, &change.review.signed.approvals).await?,
         ));
     }
@@ -143,11 +147,12 @@ async fn deliver(
     change: &Reviewed,
     approvals: &[Approval],
 ) -> anyhow::Result<String> {
-    let (record, deadline) = (change.report.record, Instant::now() + SHOWN_TIMEOUT);
+    let (record, deadline) = (change.report.record_hash, Instant::now() + SHOWN_TIMEOUT);
     ensure!(
         approvals
             .iter()
-            .all(|approval| approval.verify(&change.chain, &Decision::Record { hash: record })),
+            .all(|approval| approval
+                .verify(&change.chain, &ApprovableDecision::Record { hash: record })),
         "record {record}: an approval is damaged; have it signed again"
     );
     loop {
@@ -160,7 +165,7 @@ async fn deliver(
         if let Some(held) = at_node(node)
             .await?
             .iter()
-            .find(|held| held.report.record == record)
+            .find(|held| held.report.record_hash == record)
         {
             if approvals.iter().all(|own| {
                 held.review
@@ -189,10 +194,10 @@ async fn deliver(
             };
             if let Some(successor) = later.first() {
                 ensure!(
-                    successor.record == record,
+                    successor.record_hash == record,
                     "record {record} is void: epoch {} ({}) took force in its place; `axolotl status` shows whether it was issued again",
                     successor.epoch,
-                    successor.change
+                    successor.change_description
                 );
                 return Ok("The record is in force.".to_owned());
             }

@@ -37,7 +37,7 @@ impl RecordsArgs {
         number: Epoch,
         record: Hash,
     ) -> anyhow::Result<()> {
-        let entry = format!("{}-{number}", chain.genesis);
+        let entry = format!("{}-{number}", chain.genesis_hash);
         match self.reserve(key, &entry, &record.to_string())? {
             None => Ok(()),
             Some(path) => bail!(
@@ -59,7 +59,7 @@ impl RecordsArgs {
         appointment: &Appointment,
     ) -> anyhow::Result<()> {
         let generation = appointment.generation;
-        let entry = format!("{}-generation-{generation}", chain.genesis);
+        let entry = format!("{}-generation-{generation}", chain.genesis_hash);
         match self.reserve(key, &entry, &appointment.key.to_string())? {
             None => Ok(()),
             Some(_) => bail!(

@@ -8,18 +8,18 @@ use axolotl_client::table;
 use axolotl_common::{
     ChainId, ChainRef, EpochRecord, ParamsChange, ValidatorSet,
     membership::RecordKind,
-    owners::{Share, check_succession},
-    params::FixedParams,
+    owners::{OwnerSeatShare, check_succession},
+    params::GenesisOnlyParams,
     proposal::{approvers, describe, newly_barred},
-    registry_api::{ChangeReport, RecordReview, SeatReport},
+    registry_api::{PendingRecordReport, RecordReview, SeatReport},
 };
 use serde::Serialize;
 
-/// A change whose report matches its record. As JSON it reads as a [`ChangeReport`] again.
+/// A change whose report matches its record. As JSON it reads as a [`PendingRecordReport`] again.
 #[derive(Debug, Serialize)]
 pub(crate) struct Reviewed {
     #[serde(flatten)]
-    pub(crate) report: ChangeReport,
+    pub(crate) report: PendingRecordReport,
     pub(crate) approved_by: Vec<String>,
     /// The quorum once the record is in force.
     quorum: usize,
@@ -31,33 +31,33 @@ pub(crate) struct Reviewed {
     old: ValidatorSet,
 }
 
-impl TryFrom<ChangeReport> for Reviewed {
+impl TryFrom<PendingRecordReport> for Reviewed {
     type Error = anyhow::Error;
 
-    fn try_from(claimed: ChangeReport) -> anyhow::Result<Self> {
+    fn try_from(claimed: PendingRecordReport) -> anyhow::Result<Self> {
         let review = *claimed.review.context(
             "the record itself is missing, so it cannot be checked; ask a node of this release",
         )?;
         let chain = ChainRef {
             id: ChainId(review.chain_id),
-            genesis: review.genesis_hash,
+            genesis_hash: review.genesis_hash,
         };
         let (signed, record) = (&review.signed, &review.signed.record);
         let [old, new] = [&review.predecessor, record]
             .map(|record| ValidatorSet::new(&chain, record, review.quorum_rule));
         ensure!(
-            new.record_hash() == claimed.record
-                && record.succeeds == old.record_hash()
+            new.record_hash() == claimed.record_hash
+                && record.predecessor_hash == old.record_hash()
                 && record.kind.is_planned(),
             "record {}: its contents do not match its hash; do not approve it, and fetch it again from a node of your own",
-            claimed.record
+            claimed.record_hash
         );
         check_succession(&chain, &old, record)
-            .with_context(|| format!("record {}", claimed.record))?;
+            .with_context(|| format!("record {}", claimed.record_hash))?;
         let mut warnings = seat_warnings(&old, &new);
         warnings.extend(rule_warnings(&review));
         Ok(Self {
-            report: ChangeReport::new(signed, new.record_hash(), &old, claimed.waits_for),
+            report: PendingRecordReport::new(signed, new.record_hash(), &old, claimed.waits_for),
             approved_by: approvers(&chain, review.offline_keys.as_ref(), &old, signed),
             quorum: new.quorum(),
             warnings,
@@ -77,10 +77,10 @@ impl Reviewed {
     pub(crate) fn describe(&self) -> String {
         let (report, record, old) = (&self.report, self.record(), &self.old);
         let mut facts = vec![
-            ("Record", report.record.to_string()),
+            ("Record", report.record_hash.to_string()),
             (
                 "Chain",
-                format!("{} (genesis {})", self.chain.id, self.chain.genesis),
+                format!("{} (genesis {})", self.chain.id, self.chain.genesis_hash),
             ),
             ("Epoch", report.epoch.to_string()),
             ("Change", describe(old, record)),
@@ -188,11 +188,11 @@ impl Reviewed {
                 .unwrap_or_default(),
             &self.report.owners,
         );
-        let row = |share: &Share, state: String| {
+        let row = |share: &OwnerSeatShare, state: String| {
             [
                 share.name.to_string(),
                 share.key.to_string(),
-                share.seats.to_string(),
+                share.seat_count.to_string(),
                 state,
             ]
             .map(table::plain)
@@ -201,7 +201,9 @@ impl Reviewed {
             let state = match old.iter().find(|before| before.name == share.name) {
                 None => "new".to_owned(),
                 Some(before) if before.key != share.key => "new key".to_owned(),
-                Some(before) if before.seats != share.seats => format!("had {}", before.seats),
+                Some(before) if before.seat_count != share.seat_count => {
+                    format!("had {}", before.seat_count)
+                }
                 Some(_) => String::new(),
             };
             row(share, state)
@@ -228,7 +230,7 @@ fn seat_warnings(old: &ValidatorSet, new: &ValidatorSet) -> Vec<String> {
         .into_iter()
         .flat_map(|owned| owned.shares());
     let large: Vec<String> = shares
-        .filter(|share| 3 * share.seats >= n)
+        .filter(|share| 3 * share.seat_count >= n)
         .map(|share| share.name.to_string())
         .collect();
     if !large.is_empty() {
@@ -256,7 +258,7 @@ fn rule_warnings(review: &RecordReview) -> Vec<String> {
     let Some(request) = kind.params().and_then(ParamsChange::request) else {
         return Vec::new();
     };
-    let fixed = FixedParams {
+    let fixed = GenesisOnlyParams {
         timing: review.timing.clone(),
         max_log_bytes: None,
     };
@@ -266,7 +268,7 @@ fn rule_warnings(review: &RecordReview) -> Vec<String> {
         .map(ToString::to_string)
         .collect();
     if request.values.administrator_changes().is_some() {
-        let effect = if before.permissions {
+        let effect = if before.requires_account_roles {
             "these accounts become administrators, or after `-` lose their role; other administrators stay"
         } else {
             "permissions cannot be switched off, and at first only these administrators can send transactions"

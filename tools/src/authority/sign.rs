@@ -14,7 +14,7 @@ use axolotl_common::{
     Epoch, EpochRecord, Signature,
     crypto::domain,
     registry_api::MAX_PEERS_DIRECTIVE_BYTES,
-    short_form::{ShortForm, ShortFormSubject},
+    short_form::{ShortSigningPayload, SignedMessageSubject},
 };
 use clap::Args;
 
@@ -69,10 +69,14 @@ fn signature(args: &SignArgs, bytes: &[u8]) -> anyhow::Result<Signature> {
         args.records
             .reserve_epoch(&args.key, &chain, record.number, record.hash(&chain))?;
     } else if bytes.starts_with(domain::SHORT) {
-        let short = ShortForm::parse(bytes).context(unreadable)?;
-        if let ShortFormSubject::Record(chain) = short.subject {
-            args.records
-                .reserve_epoch(&args.key, &chain, Epoch(short.number), short.digest)?;
+        let short = ShortSigningPayload::parse(bytes).context(unreadable)?;
+        if let SignedMessageSubject::Record(chain) = short.subject {
+            args.records.reserve_epoch(
+                &args.key,
+                &chain,
+                Epoch(short.message_number),
+                short.full_payload_digest,
+            )?;
         }
     }
     Ok(key.sign(bytes))

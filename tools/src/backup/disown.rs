@@ -80,7 +80,9 @@ pub(super) async fn run(args: &DisownArgs, sources: &Sources) -> anyhow::Result<
             break;
         }
 
-        let growing = status.archive.and_then(|archive| archive.growing_timeline);
+        let growing = status
+            .archive
+            .and_then(|archive| archive.undisownable_timeline);
         ensure!(
             growing != Some(timeline),
             "timeline {timeline} still grows, so its site runs, and clients may use it; nothing was disowned. If that site is a \

@@ -12,11 +12,11 @@ use anyhow::{Context, bail, ensure};
 use axolotl_archive::{
     ArchiveError, Base, Catalog, SegmentWriter, TimelineId, WriteError, compare,
 };
-use axolotl_chain::{BlockFeedFrame, HistoryVerifier, Position, Timelines};
+use axolotl_chain::{BlockFeedFrame, ChainEndSummary, HistoryVerifier, TimelineAncestry};
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
     BlockRanges, Hash, Height, NodeId, error_chain,
-    registry_api::{ArchiveProgress, ArchiveReceipt, ArchivedBlock, KnownArchive},
+    registry_api::{ArchiveProgress, ArchiveProgressResponse, ArchivedBlock, KnownArchive},
 };
 use serde_json::json;
 use tokio::{
@@ -59,7 +59,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(3);
 #[derive(Clone)]
 struct Footing {
     session: Arc<Session>,
-    line: Timelines,
+    line: TimelineAncestry,
     /// The newest base.
     base: Base,
 }
@@ -71,7 +71,7 @@ struct ArchiverState {
     /// The last archive that was not ahead of the site.
     source: Option<Arc<Session>>,
     /// The chain's timelines, once a node has shown them.
-    line: Option<Timelines>,
+    line: Option<TimelineAncestry>,
     /// The chain's own timeline, while the archive has it marked as disowned.
     disowned: Option<TimelineId>,
     /// The last block that was stored.
@@ -397,7 +397,7 @@ impl Archiver {
                 let archived = ArchivedBlock {
                     height: end.height,
                     timestamp: end.timestamp,
-                    at_head: frame.is_at_head,
+                    was_chain_head: frame.is_at_head,
                 };
                 // Only a stream that lasts shows that a failure is over.
                 if end.height > from || is_idle {
@@ -424,14 +424,18 @@ impl Archiver {
 
     /// Looks whether the chain's timeline is disowned. Its blocks are archived all the same, since
     /// clients have receipts for them, and the other site may be the one to stop.
-    fn note_disowned(&self, session: &Session, line: &Timelines) -> Result<(), ArchiveError> {
+    fn note_disowned(
+        &self,
+        session: &Session,
+        line: &TimelineAncestry,
+    ) -> Result<(), ArchiveError> {
         let disowned = session.disowned(line)?;
         self.state.send_modify(|state| state.disowned = disowned);
         Ok(())
     }
 
     /// Applies retention early if the storage refuses writes: the next base, after which it is due, may never fit.
-    fn make_room(&self, session: &Session, line: &Timelines) {
+    fn make_room(&self, session: &Session, line: &TimelineAncestry) {
         let is_due = self
             .state
             .borrow()
@@ -701,7 +705,8 @@ impl Archiver {
             let footing = state.footing;
             let mut progress = ArchiveProgress {
                 archived: state.archived.filter(|_| footing.is_some()),
-                lost_from: (state.is_lost && state.failure.is_some()).then_some(Height(0)),
+                first_unrestorable_block: (state.is_lost && state.failure.is_some())
+                    .then_some(Height(0)),
                 failure: state.failure.or(own_failure.take()).or(state.pack_failure),
                 ..Default::default()
             };
@@ -749,7 +754,7 @@ impl Archiver {
             self.state
                 .send_modify(|state| state.has_tried_registry = has_footing);
             let is_news = !is_announced && shown.is_none() && own_failure.is_none();
-            if let Some(block) = archived.filter(|block| block.at_head && is_news) {
+            if let Some(block) = archived.filter(|block| block.was_chain_head && is_news) {
                 self.announce(
                     "following",
                     block.height,
@@ -769,8 +774,8 @@ impl Archiver {
     fn known(&self, session: &Session) -> KnownArchive {
         KnownArchive {
             location_hash: self.job.place(),
-            key: session.archive.fingerprint(),
-            supervised: self.job.args.supervised,
+            encryption_key_fingerprint: session.archive.fingerprint(),
+            is_archiver_supervised: self.job.args.supervised,
         }
     }
 
@@ -802,8 +807,8 @@ pub(super) async fn report(
     const PATH: &str = "/backup/progress";
     let archived = progress.archived.take();
     let response = client.post(PATH, &progress).await?;
-    let receipt: ArchiveReceipt = client.whole(response).await?.json()?;
-    save(receipt.revision).await?;
+    let receipt: ArchiveProgressResponse = client.whole(response).await?.json()?;
+    save(receipt.registry_backup_revision).await?;
     if archived.is_some() {
         progress.archived = archived;
         client.whole(client.post(PATH, &progress).await?).await?;
@@ -852,7 +857,7 @@ async fn keep_registry(
 }
 
 /// Returns the position of a node's head.
-async fn head_of(session: &Session, node: &NodeId) -> anyhow::Result<Position> {
+async fn head_of(session: &Session, node: &NodeId) -> anyhow::Result<ChainEndSummary> {
     let mut transfer = session.blocks(node, Height(u64::MAX)).await?;
     let (mut stream, mut history) = (
         transfer.reader(100),

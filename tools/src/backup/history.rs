@@ -2,7 +2,7 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use axolotl_chain::{Timelines, stored::StoredHistory};
+use axolotl_chain::{TimelineAncestry, stored::StoredHistory};
 use axolotl_client::output;
 use axolotl_common::BlockRanges;
 use tokio::time::Instant;
@@ -39,11 +39,11 @@ impl Restorer {
     pub(super) async fn run(
         &mut self,
         session: &Session,
-        line: &Timelines,
+        line: &TimelineAncestry,
         spare_dir: Option<&Path>,
     ) -> anyhow::Result<()> {
         let reader = HistoryReader::new(&session.registry, None);
-        let missing = reader.ask().await?.missing;
+        let missing = reader.ask().await?.missing_blocks;
         if missing.is_empty() {
             self.last = None;
             return Ok(());

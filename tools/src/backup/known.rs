@@ -68,7 +68,7 @@ pub(super) async fn key_at(registry: &RegistryClient, place: Hash) -> anyhow::Re
     Ok(known
         .iter()
         .rfind(|archive| archive.location_hash == place)
-        .map(|archive| archive.key))
+        .map(|archive| archive.encryption_key_fingerprint))
 }
 
 /// Opens a place for writing. Where an archive is `known`, it creates nothing.

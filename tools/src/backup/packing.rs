@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use anyhow::{Context, bail};
 use axolotl_archive::{ArchiveError, Catalog, Pack, PackWriter, WriteError};
-use axolotl_chain::{BlockFeedFrame, BlockResults, Timelines};
+use axolotl_chain::{BlockFeedFrame, BlockResults, TimelineAncestry};
 use axolotl_common::{BlockRanges, Height, NodeId, registry_api::BackupSource};
 
 use super::{session::Session, source};
@@ -58,7 +58,7 @@ fn next_step(settled: &BlockRanges, at: Heights) -> Option<RangeInclusive<Height
 /// Packs some of the blocks that the nodes hold and the catalog lacks, and adds the packs to it. Returns whether there were any.
 pub(super) async fn step(
     session: &Session,
-    line: &Timelines,
+    line: &TimelineAncestry,
     catalog: &mut Catalog,
     (base, stored): (Height, Height),
 ) -> anyhow::Result<bool> {
@@ -84,7 +84,7 @@ pub(super) async fn step(
             &HistoryReader::new(&session.registry, None)
                 .ask()
                 .await?
-                .missing,
+                .missing_blocks,
         );
     }
     let Some(wanted) = next_step(&settled, heights) else {
@@ -97,7 +97,11 @@ pub(super) async fn step(
 }
 
 /// Writes a damaged pack again.
-pub(super) async fn rewrite(session: &Session, line: &Timelines, pack: Pack) -> anyhow::Result<()> {
+pub(super) async fn rewrite(
+    session: &Session,
+    line: &TimelineAncestry,
+    pack: Pack,
+) -> anyhow::Result<()> {
     let nodes = source::nodes(&session.registry, &session.options).await?;
     let writer = || PackWriter::replacing(&session.archive, session.spec.clone(), line, pack);
     if from_any(session, &nodes, writer).await?.is_empty() {

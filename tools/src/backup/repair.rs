@@ -2,7 +2,7 @@
 
 use anyhow::{Context, anyhow, bail, ensure};
 use axolotl_archive::{ArchiveError, Base, Damage, Finding, Hole, Scrub, SegmentWriter};
-use axolotl_chain::{BlockFeedFrame, RawBlock, Timelines};
+use axolotl_chain::{BlockFeedFrame, RawBlock, TimelineAncestry};
 use axolotl_client::output;
 use axolotl_common::{NodeId, error_chain};
 
@@ -24,7 +24,7 @@ struct NeedsBase;
 struct NeedsPacks;
 
 /// Tries every pending repair; returns whether one needs a base after `newest`.
-pub(super) async fn all(session: &Session, line: &Timelines, newest: &Base) -> bool {
+pub(super) async fn all(session: &Session, line: &TimelineAncestry, newest: &Base) -> bool {
     let pace = Pace::new(session.options.cpu_percent);
     let read = |bytes| pace.read(bytes);
     let scrub = session.scrub(line, &read);

@@ -3,7 +3,7 @@
 
 use anyhow::Context;
 use axolotl_archive::{Branch, Route};
-use axolotl_chain::Position;
+use axolotl_chain::ChainEndSummary;
 use axolotl_client::output;
 use axolotl_common::{Epoch, Height};
 use axolotl_registry::backup::Contents;
@@ -20,7 +20,7 @@ pub(super) fn highest_epoch(listed: &Listed, registry: Option<&Contents>) -> Epo
     let highest_signed = |registry: &Contents| {
         let scratch = tempfile::tempdir().context("creating a directory in TMPDIR")?;
         let stored = load_copy(&registry.store, &scratch.path().join("store"))?;
-        anyhow::Ok(stored.records.into_keys().max())
+        anyhow::Ok(stored.epoch_records.into_keys().max())
     };
 
     // Listing must work where nothing can be written, as in a container.
@@ -78,7 +78,11 @@ pub(super) fn last_refusal(
 ///
 /// The archive has whole positions only at bases and at the ends of segments. In between, this
 /// assumes the governance of the base, and so may refuse a few blocks that a restore accepts.
-fn position_at(listed: &Listed, stages: &[Route], height: Height) -> anyhow::Result<Position> {
+fn position_at(
+    listed: &Listed,
+    stages: &[Route],
+    height: Height,
+) -> anyhow::Result<ChainEndSummary> {
     let stage = stages.iter().rfind(|stage| stage.base.height() <= height);
     let stage = stage.context("the block is below every base snapshot")?;
     let mut position = stage.base.holdings.position.clone();

@@ -7,7 +7,7 @@ use std::{
 };
 
 use axolotl_archive::{Base, Damage, Finding};
-use axolotl_chain::Timelines;
+use axolotl_chain::TimelineAncestry;
 use axolotl_client::output;
 use axolotl_common::{
     Height,
@@ -162,14 +162,14 @@ impl Findings {
                     format!("its repair failed: {why}")
                 });
             progress.failure = Some(format!("{url}: {}; {repair}", finding.cause));
-            progress.lost_from = finding.lost_from;
+            progress.first_unrestorable_block = finding.lost_from;
             progress.archived.take_if(|_| finding.lost_from.is_some());
         }
     }
 }
 
 /// Reads the archive up to block `end`. Returns the pause that keeps the scrub within its cost.
-pub(super) fn pass(session: &Session, line: &Timelines, end: Height) -> Duration {
+pub(super) fn pass(session: &Session, line: &TimelineAncestry, end: Height) -> Duration {
     let (pace, findings) = (Pace::new(session.options.cpu_percent), &session.findings);
     let read = |bytes| pace.read(bytes);
     let scrub = session.scrub(line, &read);

@@ -7,12 +7,12 @@ use axolotl_archive::{
     Archive, ArchiveError, Base, Catalog, FrontierWatch, Scrub, Store, TimelineId, record_packs,
     retain,
 };
-use axolotl_chain::{SnapshotContents, Timeline, Timelines};
+use axolotl_chain::{SnapshotContents, Timeline, TimelineAncestry};
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
     Epoch, Hash, Height, NodeId, disowned,
     registry_api::{
-        ArchiveProgress, ArchiveReceipt, BackupSummary, KnownArchive, MembershipResponse,
+        ArchiveProgress, ArchiveProgressResponse, BackupSummary, KnownArchive, MembershipResponse,
         StatusResponse,
     },
     registry_backup,
@@ -76,7 +76,7 @@ impl Session {
             // A mistyped password must not become that of the archive.
             registry_backup(&registry, &password, &options).await?;
         }
-        let archive = Archive::create(store, &password, spec.chain.genesis)?;
+        let archive = Archive::create(store, &password, spec.chain.genesis_hash)?;
         ensure!(
             known.is_none_or(|key| key == archive.fingerprint()),
             ArchiveError::Replaced
@@ -158,17 +158,19 @@ impl Session {
             let progress = ArchiveProgress {
                 archive_end: found,
                 archive: Some(archive),
-                growing_timeline,
+                undisownable_timeline: growing_timeline,
                 ..Default::default()
             };
             let response = self.registry.post("/backup/progress", &progress).await?;
-            let receipt: ArchiveReceipt = self.registry.whole(response).await?.json()?;
+            let receipt: ArchiveProgressResponse = self.registry.whole(response).await?.json()?;
 
             // A registry of 0.6 repeats a request that was refused.
-            let requested = receipt.disown.filter(|_| growing_timeline.is_none());
+            let requested = receipt
+                .timeline_to_disown
+                .filter(|_| growing_timeline.is_none());
             let latest = self.watch().timeline();
             let Some(timeline) = latest.filter(|latest| Some(latest.epoch) == requested) else {
-                return Ok(receipt.old_copy);
+                return Ok(receipt.is_site_behind_archive);
             };
             growing_timeline = self.disown_unless_growing(timeline).await?;
         }
@@ -194,7 +196,10 @@ impl Session {
     }
 
     /// Returns the current timeline of a chain if the archive has it marked as disowned.
-    pub(super) fn disowned(&self, line: &Timelines) -> Result<Option<TimelineId>, ArchiveError> {
+    pub(super) fn disowned(
+        &self,
+        line: &TimelineAncestry,
+    ) -> Result<Option<TimelineId>, ArchiveError> {
         let timeline = line.current().into();
         Ok(self.archive.is_disowned(timeline)?.then_some(timeline))
     }
@@ -252,7 +257,11 @@ impl Session {
     }
 
     /// Returns a scrub of the archive, which calls `pace` with the bytes that it reads.
-    pub(super) fn scrub<'a>(&'a self, line: &'a Timelines, pace: &'a dyn Fn(usize)) -> Scrub<'a> {
+    pub(super) fn scrub<'a>(
+        &'a self,
+        line: &'a TimelineAncestry,
+        pace: &'a dyn Fn(usize),
+    ) -> Scrub<'a> {
         Scrub {
             archive: &self.archive,
             spec: &self.spec,
@@ -265,7 +274,7 @@ impl Session {
     /// Records in the archive how far the packs of a catalog reach.
     pub(super) fn record_packs(
         &self,
-        line: &Timelines,
+        line: &TimelineAncestry,
         catalog: &mut Catalog,
     ) -> Result<(), ArchiveError> {
         // Retention can take hours, which only a write must wait for.
@@ -278,7 +287,7 @@ impl Session {
     }
 
     /// Applies `--keep`. A failure is a warning, since nothing is lost by it.
-    pub(super) fn retain(&self, line: &Timelines) {
+    pub(super) fn retain(&self, line: &TimelineAncestry) {
         let _alone = self.retention.lock();
         if let Some(Err(error)) = self
             .options

@@ -20,8 +20,8 @@ use anyhow::{Context, ensure};
 use axolotl_chain::{SnapshotContents, verify_epochs};
 use axolotl_client::output;
 use axolotl_common::{
-    Appointment, BlockRanges, Hash, Height, KeyPair, Timelines, copies::shared_blocks, encrypted,
-    registry_api::BackupSummary, registry_backup,
+    Appointment, BlockRanges, Hash, Height, KeyPair, TimelineAncestry, copies::shared_blocks,
+    encrypted, registry_api::BackupSummary, registry_backup,
 };
 use axolotl_files::At;
 use axolotl_ledger::ChainSpec;
@@ -61,7 +61,7 @@ pub(crate) struct Manifest {
     pub(super) oldest_block: Height,
     /// The restarts and forced recoveries that its chain has gone through. Absent up to 0.6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) timelines: Option<Timelines>,
+    pub(super) timelines: Option<TimelineAncestry>,
     pub(super) accounts: u64,
     pub(super) slots: u64,
     /// False where AUTHORITY_COMMAND signs; absent if neither the registry nor the password showed it.
@@ -74,14 +74,14 @@ impl Manifest {
         started: SystemTime,
         spec: &ChainSpec,
         contents: &SnapshotContents,
-        timelines: Timelines,
+        timelines: TimelineAncestry,
         summary: BackupSummary,
     ) -> Self {
         Self {
             name,
             time: humantime::format_rfc3339_millis(started).to_string(),
             chain_id: spec.chain.id.0,
-            genesis_hash: spec.chain.genesis,
+            genesis_hash: spec.chain.genesis_hash,
             summary,
             oldest_block: contents.oldest_block(),
             timelines: Some(timelines),
@@ -97,7 +97,7 @@ impl Manifest {
     }
 
     /// Returns its blocks that belong to the chain on `line`; `None` if it does not say which.
-    pub(crate) fn blocks_on(&self, line: &Timelines) -> Option<BlockRanges> {
+    pub(crate) fn blocks_on(&self, line: &TimelineAncestry) -> Option<BlockRanges> {
         Some(shared_blocks(
             line,
             self.timelines.as_ref()?,
@@ -107,7 +107,7 @@ impl Manifest {
 
     /// Whether it is the manifest of this snapshot.
     pub(super) fn describes(&self, spec: &ChainSpec, contents: &SnapshotContents) -> bool {
-        self.genesis_hash == spec.chain.genesis
+        self.genesis_hash == spec.chain.genesis_hash
             && self.summary.height == contents.height
             && self.summary.state_root.0 == contents.state_root.0
             && self.oldest_block == contents.oldest_block()
@@ -216,7 +216,7 @@ impl Single {
         spec: &Arc<ChainSpec>,
         cpu_percent: u8,
         appointment: Option<Appointment>,
-    ) -> anyhow::Result<(SnapshotContents, Timelines)> {
+    ) -> anyhow::Result<(SnapshotContents, TimelineAncestry)> {
         let (path, spec) = (self.file(CHAIN), Arc::clone(spec));
         let file = File::open(&path).at("open", &path)?;
         let length = file.metadata().at("look at", &path)?.len();
@@ -226,7 +226,7 @@ impl Single {
             let cycle = DutyCycle::new(cpu_percent);
             let (contents, records) =
                 verify_epochs(&spec, &mut Throttled { file, cycle }).context(CHAIN)?;
-            let mut timelines = Timelines::default();
+            let mut timelines = TimelineAncestry::default();
             for signed in &records {
                 timelines.note_record(&spec.chain, &signed.record);
             }

@@ -223,7 +223,7 @@ impl Listed {
             .at("write", path)?;
         let (_, spec) = genesis_of(path)?;
         ensure!(
-            spec.chain.genesis == self.archive.genesis(),
+            spec.chain.genesis_hash == self.archive.genesis(),
             "the archive's genesis is that of another chain"
         );
         Ok(spec)

@@ -147,7 +147,7 @@ impl Target {
         retention: Retention,
     ) -> Vec<PathBuf> {
         let own = backups_in(&self.path, state_only).into_iter();
-        let own = own.filter(|one| one.genesis_hash == spec.chain.genesis);
+        let own = own.filter(|one| one.genesis_hash == spec.chain.genesis_hash);
         let newest = own.max_by(|a, b| (&a.time, &a.name).cmp(&(&b.time, &b.name)));
         newest.map_or_else(Vec::new, |newest| self.retain(&newest, retention))
     }

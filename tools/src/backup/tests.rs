@@ -10,10 +10,12 @@ use std::{
 };
 
 use axolotl_archive::{Base, Credentials, Damage, Store};
-use axolotl_chain::{BlockFeed, Timeline, Timelines};
+use axolotl_chain::{BlockFeed, Timeline, TimelineAncestry};
 use axolotl_common::{
     Hash, Height, Origin,
-    registry_api::{ArchiveProgress, ArchiveReceipt, ArchivedBlock, BackupSource, Problem},
+    registry_api::{
+        ArchiveProgress, ArchiveProgressResponse, ArchivedBlock, BackupSource, Problem,
+    },
     registry_backup,
 };
 use parking_lot::Mutex;
@@ -147,7 +149,7 @@ impl Site {
         let genesis = self.place.path("genesis.json");
         let (_, spec) = crate::snapshot::genesis_of(&genesis).unwrap();
         let membership = serde_json::json!({
-            "genesis_hash": spec.chain.genesis, "authority_key": authority().public(), "quorum": 3, "records": [],
+            "genesis_hash": spec.chain.genesis_hash, "authority_key": authority().public(), "quorum": 3, "records": [],
         });
         self.reply("/membership", whole(membership.to_string().into_bytes()));
         self.reply("/genesis/summary", whole(fs::read(genesis).unwrap()));
@@ -393,10 +395,10 @@ fn the_pause_between_listings_grows_with_the_archive() {
 #[tokio::test]
 async fn a_block_is_reported_only_after_the_registry_is_saved() {
     let (site, revision) = (Site::new().await, Hash([7; 32]));
-    let receipt = serde_json::to_vec(&ArchiveReceipt {
-        revision,
-        old_copy: false,
-        disown: None,
+    let receipt = serde_json::to_vec(&ArchiveProgressResponse {
+        registry_backup_revision: revision,
+        is_site_behind_archive: false,
+        timeline_to_disown: None,
     })
     .unwrap();
     site.reply("/backup/progress", whole(receipt));
@@ -406,7 +408,7 @@ async fn a_block_is_reported_only_after_the_registry_is_saved() {
             archived: Some(ArchivedBlock {
                 height: Height(5),
                 timestamp: 0,
-                at_head: true,
+                was_chain_head: true,
             }),
             ..Default::default()
         };
@@ -429,12 +431,12 @@ fn pending(session: &Session) -> Vec<Damage> {
 fn lost_from(session: &Session) -> Option<Height> {
     let mut progress = ArchiveProgress::default();
     session.findings.amend(&mut progress, "the archive");
-    progress.lost_from
+    progress.first_unrestorable_block
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unreadable_part_that_turns_out_damaged_is_repaired() {
-    let (site, line) = (Site::new().await, Timelines::default());
+    let (site, line) = (Site::new().await, TimelineAncestry::default());
     let (session, base) = site.archive().await;
     let only_entry = |path: PathBuf| path.read_dir().unwrap().next().unwrap().unwrap().path();
     let registry = only_entry(only_entry(site.directory().join("registry")));
@@ -459,7 +461,7 @@ async fn an_unreadable_part_that_turns_out_damaged_is_repaired() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replacement_base_counts_only_after_it_is_read_back() {
-    let (site, line) = (Site::new().await, Timelines::default());
+    let (site, line) = (Site::new().await, TimelineAncestry::default());
     let (session, first) = site.archive().await;
     let path = |base: &Base| site.directory().join(base.name());
     fs::write(path(&first), "rotten").unwrap();
@@ -482,7 +484,7 @@ async fn a_replacement_base_counts_only_after_it_is_read_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_archive_above_a_high_origin_is_filled_and_expires() {
-    let (site, line) = (Site::above(HIGH_ORIGIN).await, Timelines::default());
+    let (site, line) = (Site::above(HIGH_ORIGIN).await, TimelineAncestry::default());
     let (mut session, first) = site.archive().await;
     let (chain, end) = (site.place.chain("node"), Height(first.height().0 + 3));
     grow_by(&chain, end.0, &[1, 2, 3]);

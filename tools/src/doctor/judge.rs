@@ -125,7 +125,7 @@ fn judge_registry(registry: &RegistryFacts) -> Finding {
         true => counts,
         false => format!("{counts}; {}", causes(&registry.replica_faults)),
     };
-    if let Some(forming) = &status.forming {
+    if let Some(forming) = &status.genesis_waits_for {
         let found = format!("{counts}; the chain is forming: {forming}");
         return warn(
             "registry",
@@ -324,11 +324,11 @@ fn judge_peers(facts: &Observations) -> Finding {
         None => return unknown("peers", facts),
     };
     let n = members.keys.len();
-    let reaches = |key: &PublicKey| *key == own.public_key || own.reachable.contains(key);
+    let reaches = |key: &PublicKey| *key == own.public_key || own.reachable_peers.contains(key);
     let reached = members.keys.iter().filter(|key| reaches(key)).count();
     let found = format!(
         "{} connected; {reached} of {n} validators answer, quorum {}",
-        own.peers, members.quorum
+        own.peer_count, members.quorum
     );
     if reached < members.quorum {
         let advice = "No block can be finalised from here: look whether the others run, and whether \
@@ -357,7 +357,7 @@ fn judge_vote(facts: &Observations) -> Finding {
         (Listener::Gateway { .. }, Some(label)) => format!("{label}, behind the gateway,"),
         _ => "this node".to_owned(),
     };
-    if let Some(why) = own.and_then(|own| own.unfit.as_ref()) {
+    if let Some(why) = own.and_then(|own| own.unfit_reason.as_ref()) {
         let found = format!("{node} is unfit, it follows without voting: {why}");
         return fail("vote", found, UNFIT_ADVICE);
     }
@@ -366,7 +366,7 @@ fn judge_vote(facts: &Observations) -> Finding {
             .nodes
             .values()
             .filter(|node| node.state == NodeState::Unfit)
-            .map(|node| match &node.detail {
+            .map(|node| match &node.state_explanation {
                 Some(why) => format!("{} ({why})", node.id),
                 None => node.id.to_string(),
             });
@@ -400,7 +400,7 @@ fn judge_vote(facts: &Observations) -> Finding {
         // Single blocks that came too late are caused by load; an invalid one is never an accident.
         let lying = status.nodes.values().filter_map(|node| {
             let faults = node.proposal_faults.as_ref()?;
-            (faults.invalid > 0).then(|| format!("{} {faults}", node.id))
+            (faults.invalid_blocks > 0).then(|| format!("{} {faults}", node.id))
         });
         let lying: Vec<String> = lying.collect();
         if !lying.is_empty() {

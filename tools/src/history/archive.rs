@@ -8,7 +8,7 @@ use std::{collections::VecDeque, env, path::PathBuf, sync::Arc};
 use anyhow::Context;
 use axolotl_archive::{Archive, Base, Catalog, Pack, Route, check_space, read_pack};
 use axolotl_chain::{
-    Chain, GenesisState, StorageOptions, Timelines, UnverifiedBlock, read_snapshot_blocks,
+    Chain, GenesisState, StorageOptions, TimelineAncestry, UnverifiedBlock, read_snapshot_blocks,
     stored::StoredHistory,
 };
 use axolotl_client::output;
@@ -27,7 +27,7 @@ const OPEN_PACKS: usize = 3;
 pub(crate) struct ArchivedBlocks {
     archive: Arc<Archive>,
     spec: Arc<ChainSpec>,
-    line: Timelines,
+    line: TimelineAncestry,
     /// The packs that are not known to be lost.
     packs: Catalog,
     /// The blocks in those.
@@ -59,7 +59,7 @@ impl ArchivedBlocks {
         archive: Arc<Archive>,
         spec: Arc<ChainSpec>,
         catalog: &Catalog,
-        line: &Timelines,
+        line: &TimelineAncestry,
     ) -> Self {
         let with_blocks = |route: Route| {
             let blocks = BlockRanges::of(route.base.height().next(), route.end());

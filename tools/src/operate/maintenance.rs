@@ -179,7 +179,7 @@ fn beginning(zone: &Zone, found: Option<&MaintenanceStatus>) -> Progress {
         MaintenancePhase::Preparing => waiting(own, "cannot be switched off yet"),
         MaintenancePhase::Ready => Progress::done(format!(
             "zone {zone} can be switched off until {}; afterwards run `axolotl maintenance end {zone}`",
-            own.until
+            own.expires_at
         )),
         MaintenancePhase::Ending => lost("was ended meanwhile"),
         MaintenancePhase::Expired => lost("has expired"),
@@ -206,7 +206,7 @@ fn ending(zone: &Zone, found: Option<&MaintenanceStatus>) -> Progress {
 
 fn waiting(maintenance: &MaintenanceStatus, state: &str) -> Progress {
     let zone = &maintenance.zone;
-    Progress::pending(match &maintenance.waiting {
+    Progress::pending(match &maintenance.waits_for {
         Some(why) => format!("zone {zone} {state}: {why}"),
         None => format!("zone {zone} {state}"),
     })

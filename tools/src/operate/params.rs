@@ -10,7 +10,9 @@ use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
     Epoch, Height, ParamsChange,
     params::ParamsRequest,
-    registry_api::{Notice, ParamsStatus, ProposalState, ProposalStatus, StatusResponse},
+    registry_api::{
+        GovernanceProposalState, GovernanceProposalStatus, Notice, ParamsStatus, StatusResponse,
+    },
 };
 use axolotl_service::user_file::value;
 use axolotl_settings::Sources;
@@ -144,8 +146,8 @@ fn progress(status: &StatusResponse, epoch: Epoch, request: Option<&ParamsReques
         .iter()
         .find(|proposal| proposal.epoch == epoch);
     if let Some(own) = own.filter(|own| {
-        own.state == ProposalState::Withdrawn
-            || (own.state == ProposalState::Void && own.waits_for.is_some())
+        own.state == GovernanceProposalState::Withdrawn
+            || (own.state == GovernanceProposalState::Void && own.waits_for.is_some())
     }) {
         return Progress::failed(format!("proposal {own}"));
     }
@@ -153,7 +155,7 @@ fn progress(status: &StatusResponse, epoch: Epoch, request: Option<&ParamsReques
     let Some(params) = status
         .params
         .as_ref()
-        .filter(|params| params.last_epoch >= Some(epoch))
+        .filter(|params| params.last_change_epoch >= Some(epoch))
     else {
         let pending = status
             .params
@@ -166,7 +168,7 @@ fn progress(status: &StatusResponse, epoch: Epoch, request: Option<&ParamsReques
                 .first()
                 .filter(|proposal| proposal.state.is_open())
             {
-                Some(ProposalStatus {
+                Some(GovernanceProposalStatus {
                     state,
                     approved_by,
                     waits_for,
@@ -192,7 +194,7 @@ fn progress(status: &StatusResponse, epoch: Epoch, request: Option<&ParamsReques
         .find(|proposal| proposal.epoch >= epoch);
     if request.values.administrator_changes().is_some()
         && own.is_none()
-        && last.is_some_and(|last| last.state != ProposalState::InForce)
+        && last.is_some_and(|last| last.state != GovernanceProposalState::InForce)
     {
         return Progress::failed(
             "the change was cancelled or replaced; see `axolotl status`".to_owned(),

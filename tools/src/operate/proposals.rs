@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use axolotl_client::registry::RegistryClient;
 use axolotl_common::{
     Epoch,
-    registry_api::{Notice, ProposalState, ProposalStatus, StatusResponse},
+    registry_api::{GovernanceProposalState, GovernanceProposalStatus, Notice, StatusResponse},
 };
 use tokio::time::{Instant, sleep};
 
@@ -33,21 +33,23 @@ pub(super) fn withdrawal(status: &StatusResponse, epoch: Epoch) -> Option<Progre
         .filter(|proposal| proposal.epoch < epoch)?;
     // A block may carry one that the withdrawn proposal had replaced.
     let carried = status.proposals.iter().find(|other| {
-        other.succeeds == meant.succeeds
+        other.predecessor_epoch == meant.predecessor_epoch
             && other.epoch < epoch
-            && other.state == ProposalState::InForce
+            && other.state == GovernanceProposalState::InForce
     });
     let meant = carried.unwrap_or(meant);
     let line = format!("proposal {meant}");
     Some(match meant.state {
-        ProposalState::Withdrawn | ProposalState::Void => Progress::done(line),
-        ProposalState::InForce => Progress::failed(format!("the withdrawal came too late: {line}")),
+        GovernanceProposalState::Withdrawn | GovernanceProposalState::Void => Progress::done(line),
+        GovernanceProposalState::InForce => {
+            Progress::failed(format!("the withdrawal came too late: {line}"))
+        }
         _ => Progress::pending(line),
     })
 }
 
 /// Returns a line for the newest proposal, and for each earlier one that a block could still carry.
-pub(crate) fn lines(proposals: &[ProposalStatus]) -> impl Iterator<Item = String> {
+pub(crate) fn lines(proposals: &[GovernanceProposalStatus]) -> impl Iterator<Item = String> {
     let shown = proposals
         .iter()
         .enumerate()
@@ -68,7 +70,7 @@ pub(super) fn caveat(status: &StatusResponse) -> Option<&'static str> {
     }
     matches!(
         open.state,
-        ProposalState::Proposed | ProposalState::IssuedAgain
+        GovernanceProposalState::Proposed | GovernanceProposalState::IssuedAgain
     )
     .then_some("This is only a proposal so far; `axolotl status` shows what it waits for.")
 }
@@ -88,7 +90,7 @@ pub(crate) async fn report(
             .params
             .iter()
             .flat_map(|params| &params.pending)
-            .any(|pending| pending.delay_s > 0);
+            .any(|pending| pending.unapproved_delay_s > 0);
         match withdrawal(&status, epoch) {
             Some(Progress {
                 stage: Stage::Failed,
@@ -108,7 +110,7 @@ pub(crate) async fn report(
     if status
         .proposals
         .iter()
-        .any(|proposal| proposal.state == ProposalState::Withdrawing)
+        .any(|proposal| proposal.state == GovernanceProposalState::Withdrawing)
     {
         text.push_str("Validators drop a withdrawn or replaced proposal on receipt. That is final once a block carries another record.\n");
     }

@@ -49,7 +49,7 @@ pub async fn run(args: RecoverArgs, sources: &Sources) -> anyhow::Result<ExitCod
     let epoch = recovery.epoch;
     operation.confirm(&format!("Epoch {epoch}: {}\nThe chain will continue from {} of its {} validators; the highest block reported is {}. Finalised blocks \
          that the survivors lack are lost with their transactions, and the chain records this permanently. To avoid that, get {} validators \
-         running with their disks.", recovery.summary.message, recovery.survivors, recovery.validators, status.height, recovery.quorum))?;
+         running with their disks.", recovery.summary.message, recovery.survivor_count, recovery.validator_count, status.height, recovery.quorum))?;
     let request = RecoverRequest {
         epoch,
         accept_data_loss: args.accept_data_loss,

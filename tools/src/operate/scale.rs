@@ -78,18 +78,18 @@ fn observers(status: &StatusResponse, wanted: usize) -> Progress {
     let observers = &status.observers;
     let line = format!(
         "healthy observers: {}, target: {}",
-        observers.healthy, observers.target
+        observers.healthy_count, observers.desired_count
     );
     let managed = status
         .nodes
         .values()
         .filter(|node| node.role == Role::Observer && node.managed && node.is_healthy);
-    if observers.requested != wanted {
+    if observers.requested_by_operator != wanted {
         Progress::failed(format!(
             "the number was changed to {} meanwhile",
-            observers.requested
+            observers.requested_by_operator
         ))
-    } else if observers.healthy >= wanted && managed.count() <= observers.target {
+    } else if observers.healthy_count >= wanted && managed.count() <= observers.desired_count {
         Progress::done(line)
     } else {
         Progress::pending(line)

@@ -60,7 +60,7 @@ impl<A: Args> StartArgs<A> {
         let request = UpgradeRequest {
             release: self.release.clone().context("name a release")?,
             max_unavailable: 1,
-            allow_stop: self.allow_stop,
+            allow_chain_halt: self.allow_stop,
             node_timeout_s: self.node_timeout.as_secs(),
         };
         decide(registry, "/upgrade", Some(json!(request))).await

@@ -67,10 +67,10 @@ async fn fetch(
     };
     let mut proof = page(node, hash, first).await?;
     let mut added_bytes = 0;
-    while let Some(next) = proof.next {
+    while let Some(next) = proof.next_page_query {
         let more = page(node, hash, next).await?;
         ensure!(
-            more.next != Some(next),
+            more.next_page_query != Some(next),
             "{} repeats a page of the proof; ask another node with --rpc",
             node.name()
         );

@@ -4,7 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use axolotl_chain::{
     TrustedBlock,
-    receipt_proof::{Finality, VerifiedReceipt},
+    receipt_proof::{FinalityEvidence, VerifiedReceipt},
 };
 use axolotl_client::{output::time_text, table};
 use axolotl_ledger::amount::ether;
@@ -46,7 +46,7 @@ pub(super) fn render(receipt: &VerifiedReceipt, trusted: Option<TrustedBlock>) -
             time.map_or(receipt.timestamp.to_string(), time_text),
         ),
     ]);
-    match &receipt.finality {
+    match &receipt.finality_evidence {
         Some(finality) => lines.extend(finality_facts(finality)),
         None => lines.push((
             "Signers",
@@ -54,32 +54,32 @@ pub(super) fn render(receipt: &VerifiedReceipt, trusted: Option<TrustedBlock>) -
         )),
     }
     if let Some(TrustedBlock { height, .. }) = trusted {
-        let link = match receipt.is_ancestor {
+        let link = match receipt.is_ancestor_of_trusted_block {
             true => "parent hashes link the receipt's block up to it",
             false => "the receipt's block is NOT proven to be its ancestor",
         };
         lines.push(("Trusted block", format!("{height}; {link}")));
     }
-    if receipt.assumptions.is_empty() {
+    if receipt.trust_assumptions.is_empty() {
         lines.push(("Assumes", "only the trusted block".to_owned()));
     }
     lines.extend(
         receipt
-            .assumptions
+            .trust_assumptions
             .iter()
             .map(|assumed| ("Assumes", assumed.to_string())),
     );
     table::facts(&lines)
 }
 
-fn finality_facts(finality: &Finality) -> [(&'static str, String); 3] {
+fn finality_facts(finality: &FinalityEvidence) -> [(&'static str, String); 3] {
     let names = Vec::from_iter(
         finality
             .signers
             .iter()
             .map(|member| member.node_id.as_str()),
     );
-    let adoption = match finality.adopted {
+    let adoption = match finality.was_adopted_by_recovery {
         true => ", whose recovery adopted the block",
         false => "",
     };
@@ -87,7 +87,7 @@ fn finality_facts(finality: &Finality) -> [(&'static str, String); 3] {
         "{} ({} of {} validators of epoch {}{adoption})",
         names.join(", "),
         names.len(),
-        finality.validators,
+        finality.validator_count,
         finality.epoch
     );
     [
@@ -96,7 +96,7 @@ fn finality_facts(finality: &Finality) -> [(&'static str, String); 3] {
             format!("{}, genesis {}", finality.chain_id, finality.genesis_hash),
         ),
         ("Signers", signers),
-        ("Epoch changes", counted(finality.changes.len())),
+        ("Epoch changes", counted(finality.epoch_changes.len())),
     ]
 }
 

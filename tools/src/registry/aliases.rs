@@ -108,11 +108,11 @@ async fn run_params(
     let status = loop {
         let status = registry.status().await.with_context(unknown)?;
         let params = params::of(&status).with_context(unknown)?;
-        if params.last_epoch >= Some(epoch)
+        if params.last_change_epoch >= Some(epoch)
             || params
                 .pending
                 .as_ref()
-                .is_some_and(|pending| pending.needs_approval || pending.delay_s > 0)
+                .is_some_and(|pending| pending.needs_approval || pending.unapproved_delay_s > 0)
         {
             break status;
         }

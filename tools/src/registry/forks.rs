@@ -40,7 +40,7 @@ pub(super) async fn run(args: &ForksArgs, sources: &Sources) -> anyhow::Result<S
             let status = registry.status().await?;
             let forks = status.forks.context("the genesis is not formed yet")?;
             let mut text = format!("the chain follows {}\n", forks.in_force);
-            if let Some(next) = forks.next {
+            if let Some(next) = forks.next_activation {
                 writeln!(text, "next: {next}; the head is {}", status.height)?;
             }
             return Ok(text);

@@ -3,7 +3,7 @@
 use axolotl_client::output;
 use axolotl_common::{
     FaultModel, PublicKey, QuorumRule,
-    owners::{Founder, OwnerName},
+    owners::{FoundingOwner, OwnerName},
     registry_api::OwnerChange,
 };
 use axolotl_settings::{Sources, value};
@@ -20,7 +20,7 @@ pub enum OwnersCommand {
     Init {
         /// An owner: its name, its owner key, and the key of each of its validators. Repeat for each.
         #[arg(long = "owner", required = true, value_name = "NAME,KEY,VALIDATOR")]
-        owners: Vec<Founder>,
+        owners: Vec<FoundingOwner>,
         /// The registry.
         #[command(flatten)]
         operator: OperatorArgs,

@@ -122,7 +122,7 @@ fn table(tokens: &TokensResponse) -> anyhow::Result<String> {
     if let Some(id) = &tokens.join_token {
         writeln!(text, "{id}  any node may connect")?;
     }
-    for token in &tokens.validators {
+    for token in &tokens.validator_tokens {
         let what = match (&token.used_by, &token.key) {
             (Some(node), _) => format!("used by {node}"),
             (None, Some(key)) => format!("one validator, key {key}, until {}", token.expires),

@@ -14,8 +14,8 @@ use std::{
 use anyhow::{Context, bail, ensure};
 use axolotl_archive::{ArchiveError, Branch, Route, compare};
 use axolotl_chain::{
-    Chain, Holdings, Position, Timelines, older_blocks_in, stored::StoredHistory, verify_history,
-    verify_state,
+    Chain, ChainEndSummary, HeldBlocks, TimelineAncestry, older_blocks_in, stored::StoredHistory,
+    verify_history, verify_state,
 };
 use axolotl_client::output::{self, Usage};
 use axolotl_common::{BlockRanges, Epoch, Height, KeyPair, copies::shared_blocks, registry_backup};
@@ -58,7 +58,7 @@ pub(super) struct Backup {
 /// The registry's part of a backup.
 pub(super) struct RegistryBackup {
     /// The file as it is stored, encrypted with the backup's password.
-    pub(super) encrypted: Vec<u8>,
+    pub(super) encrypted_file: Vec<u8>,
     pub(super) contents: Contents,
     /// The authority key, if the backup includes it.
     pub(super) authority_key: Option<KeyPair>,
@@ -70,13 +70,13 @@ enum BackupBlocks {
     /// The snapshot file of a single backup, or a bare snapshot.
     Single {
         snapshot: PathBuf,
-        holdings: Box<Holdings>,
+        holdings: Box<HeldBlocks>,
     },
 }
 
 /// A verified part of a backup: a snapshot, and the blocks that lead from it to block `end`.
-pub(super) struct VerifiedSpan {
-    pub(super) end: Position,
+pub(super) struct VerifiedBackupSpan {
+    pub(super) end: ChainEndSummary,
     /// The archive's base and segments. `None` for a snapshot file, whose state is that of `end`.
     route: Option<Route>,
 }
@@ -85,7 +85,7 @@ pub(super) struct VerifiedSpan {
 pub(super) fn snapshot_holdings(
     snapshot: &Path,
     spec: &Arc<ChainSpec>,
-) -> anyhow::Result<Holdings> {
+) -> anyhow::Result<HeldBlocks> {
     // The file's last record counts the older blocks, so they need not be read now.
     let recorded_count = File::open(snapshot).ok().and_then(older_blocks_in);
     let (older_blocks, history) = read_file(snapshot, |file| match recorded_count {
@@ -94,12 +94,12 @@ pub(super) fn snapshot_holdings(
         // the damage, if there is any.
         _ => {
             let (contents, history) = verify_history(spec, file)?;
-            Ok((contents.older_blocks, history))
+            Ok((contents.older_block_count, history))
         }
     })?;
 
     let oldest = Height(history.height().0.saturating_sub(older_blocks));
-    Ok(Holdings {
+    Ok(HeldBlocks {
         oldest_block: oldest.max(spec.origin().first_block()),
         position: history.position(),
     })
@@ -214,7 +214,7 @@ impl Backup {
                 registry_backup::decrypt(&password, &file).with_context(name)?;
             let contents = serde_json::from_slice::<Contents>(&json).with_context(name)?;
             anyhow::Ok(RegistryBackup {
-                encrypted: file,
+                encrypted_file: file,
                 contents,
                 authority_key,
             })
@@ -285,7 +285,7 @@ impl Backup {
             let url = absolute_url(Path::new(destination))?;
             let listed = Listed::open_if_reachable(&url, &access, &access.password()?, sources)?;
             ensure!(
-                listed.archive.genesis() == self.spec.chain.genesis,
+                listed.archive.genesis() == self.spec.chain.genesis_hash,
                 "{url} is the archive of another chain"
             );
             Ok(Self {
@@ -318,7 +318,7 @@ impl Backup {
         };
         let manifests = all_in(directory).into_iter().rev();
         manifests
-            .filter(|manifest| manifest.genesis_hash == self.spec.chain.genesis)
+            .filter(|manifest| manifest.genesis_hash == self.spec.chain.genesis_hash)
             .map(|manifest| directory.join(manifest.name).join(CHAIN))
             .filter(|snapshot| snapshot != own_snapshot)
             .collect()
@@ -352,7 +352,7 @@ impl Backup {
         match &self.blocks {
             BackupBlocks::Archive(listed) => listed.branches.clone(),
             BackupBlocks::Single { holdings, .. } => {
-                let position: &Position = &holdings.position;
+                let position: &ChainEndSummary = &holdings.position;
                 vec![Branch {
                     id: position.timelines.current().into(),
                     end: position.height,
@@ -365,7 +365,7 @@ impl Backup {
 
     /// Returns whether this is an archive that has a different block at the height of `copy`, the
     /// last block of another copy of the chain.
-    pub(super) fn contradicts(&self, copy: &Position) -> anyhow::Result<bool> {
+    pub(super) fn contradicts(&self, copy: &ChainEndSummary) -> anyhow::Result<bool> {
         let BackupBlocks::Archive(listed) = &self.blocks else {
             return Ok(false);
         };
@@ -387,9 +387,9 @@ impl Backup {
     /// with these timelines.
     pub(super) fn verify_span(
         &mut self,
-        timelines: &Timelines,
+        timelines: &TimelineAncestry,
         target: Height,
-    ) -> anyhow::Result<Option<VerifiedSpan>> {
+    ) -> anyhow::Result<Option<VerifiedBackupSpan>> {
         Ok(match &mut self.blocks {
             BackupBlocks::Archive(listed) => {
                 let verified = listed
@@ -398,7 +398,7 @@ impl Backup {
                 for error in listed.lost.drain(..) {
                     output::note(&format!("warning: {error}"));
                 }
-                verified.map(|(route, end)| VerifiedSpan {
+                verified.map(|(route, end)| VerifiedBackupSpan {
                     end,
                     route: Some(route),
                 })
@@ -407,7 +407,7 @@ impl Backup {
                 let position = &holdings.position;
                 let is_usable = position.height <= target
                     && timelines.includes_state_of(&position.timelines, position.height);
-                is_usable.then(|| VerifiedSpan {
+                is_usable.then(|| VerifiedBackupSpan {
                     end: position.clone(),
                     route: None,
                 })
@@ -417,7 +417,7 @@ impl Backup {
 
     /// Returns a reader of the backup's blocks that belong to the chain with these timelines. The
     /// blocks are not verified.
-    pub(super) fn history(&self, timelines: &Timelines) -> Box<dyn StoredHistory> {
+    pub(super) fn history(&self, timelines: &TimelineAncestry) -> Box<dyn StoredHistory> {
         let spec = Arc::clone(&self.spec);
         match &self.blocks {
             BackupBlocks::Archive(listed) => Box::new(ArchivedBlocks::new(
@@ -438,7 +438,7 @@ impl Backup {
     }
 
     /// Returns the blocks whose packs the archive has lost, on the chain with these timelines.
-    pub(super) fn lost_packs(&self, timelines: &Timelines) -> BlockRanges {
+    pub(super) fn lost_packs(&self, timelines: &TimelineAncestry) -> BlockRanges {
         match &self.blocks {
             BackupBlocks::Archive(listed) => listed.catalog.lost_packs(timelines),
             BackupBlocks::Single { .. } => BlockRanges::default(),
@@ -446,7 +446,7 @@ impl Backup {
     }
 
     /// Imports the snapshot at which a span starts into a new chain.
-    pub(super) fn load_base(&self, span: &VerifiedSpan, chain: &Chain) -> anyhow::Result<()> {
+    pub(super) fn load_base(&self, span: &VerifiedBackupSpan, chain: &Chain) -> anyhow::Result<()> {
         match (&self.blocks, &span.route) {
             (BackupBlocks::Archive(listed), Some(route)) => {
                 listed.archive.read_base(&route.base, |snapshot| {
@@ -462,7 +462,7 @@ impl Backup {
     }
 
     /// Executes the blocks of a span on a chain that [`Self::load_base`] has prepared.
-    pub(super) fn replay(&self, span: &VerifiedSpan, chain: &Chain) -> anyhow::Result<()> {
+    pub(super) fn replay(&self, span: &VerifiedBackupSpan, chain: &Chain) -> anyhow::Result<()> {
         let (BackupBlocks::Archive(listed), Some(route)) = (&self.blocks, &span.route) else {
             return Ok(());
         };

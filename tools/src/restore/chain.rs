@@ -18,9 +18,9 @@ use axolotl_ledger::ChainSpec;
 use axolotl_storage::genesis_file::GenesisHead;
 
 use super::{
-    history::{self, ReadableSources},
+    history::{self, ReadableHistorySources},
     pipeline::PlannedRestore,
-    planning::StateSource,
+    planning::RestartStateSource,
 };
 use crate::{
     snapshot::{genesis_of, stopped::StoppedNode},
@@ -33,15 +33,17 @@ pub(super) struct ChainInputs {
     pub(super) genesis_head: GenesisHead,
     pub(super) spec: Arc<ChainSpec>,
     /// Data directory of the node that supplies the state. `None` if the backup supplies it.
-    pub(super) state_disk: Option<PathBuf>,
+    pub(super) state_source_dir: Option<PathBuf>,
 }
 
 impl ChainInputs {
     /// Locates the genesis and the disk that the plan takes the state from.
     pub(super) fn of(restore: &PlannedRestore<'_>) -> anyhow::Result<Self> {
         let state_disk = match restore.plan.state_disk() {
-            Some(disk) if disk.is_in_site => Some(restore.site.disk(&disk.name, restore.work_dir)?),
-            Some(disk) => Some(std::path::absolute(&disk.name)?),
+            Some(disk) if disk.is_in_site => {
+                Some(restore.site.disk(&disk.label_or_path, restore.work_dir)?)
+            }
+            Some(disk) => Some(std::path::absolute(&disk.label_or_path)?),
             None => None,
         };
 
@@ -51,7 +53,7 @@ impl ChainInputs {
             genesis_file,
             genesis_head,
             spec,
-            state_disk,
+            state_source_dir: state_disk,
         })
     }
 
@@ -61,10 +63,10 @@ impl ChainInputs {
         &self,
         restore: &PlannedRestore<'_>,
         directory: &Path,
-        history_sources: &ReadableSources,
+        history_sources: &ReadableHistorySources,
         oldest: Height,
     ) -> anyhow::Result<Chain> {
-        let end = &restore.plan.end;
+        let end = &restore.plan.last_kept_block;
         restore.startup.note(&format!(
             "Collecting the chain up to block {} …",
             end.height
@@ -79,14 +81,14 @@ impl ChainInputs {
         )?;
 
         // The open node holds the lock of its directory, so it cannot start while it is being read.
-        let node = match &self.state_disk {
+        let node = match &self.state_source_dir {
             Some(path) => Some(StoppedNode::open(path, &node_password(&restore.startup))?),
             None => None,
         };
         let backup = restore.survey.backup.as_ref();
         match (&node, backup, &restore.plan.state_source) {
             (Some(node), ..) => copy_state(&node.chain, &chain, restore.work_dir)?,
-            (None, Some(backup), Some(StateSource::Backup(span))) => {
+            (None, Some(backup), Some(RestartStateSource::Backup(span))) => {
                 backup.load_base(span, &chain)?;
                 backup.replay(span, &chain)?;
             }

@@ -109,17 +109,17 @@ pub(super) fn take_approvals(file: &Path, staging: &Staging) -> anyhow::Result<(
 }
 
 /// Where the two claims are mounted.
-pub(super) struct MountedClaims {
-    node: PathBuf,
-    registry: PathBuf,
+pub(super) struct MountedVolumeClaims {
+    node_volume_dir: PathBuf,
+    registry_volume_dir: PathBuf,
 }
 
-impl MountedClaims {
+impl MountedVolumeClaims {
     /// Returns the claims that are mounted in the directory `mounts`.
     pub(super) fn under(mounts: &Path) -> Self {
         Self {
-            node: mounts.join("node1"),
-            registry: mounts.join("registry"),
+            node_volume_dir: mounts.join("node1"),
+            registry_volume_dir: mounts.join("registry"),
         }
     }
 
@@ -129,7 +129,7 @@ impl MountedClaims {
     /// lack of approvals, and can be moved into place without a copy.
     pub(super) fn adjust_arguments(&self, args: &mut RestoreArgs, sources: &mut Sources) {
         const KEY_SETTING: &str = "AUTHORITY_KEY_FILE";
-        let home = self.node.join(WORK);
+        let home = self.node_volume_dir.join(WORK);
         let path_setting = |name: &str| {
             sources
                 .get(Role::Registry, name)
@@ -164,7 +164,10 @@ impl MountedClaims {
     }
 
     fn check_empty(&self) -> anyhow::Result<()> {
-        for (owner, claim) in [("node1", &self.node), ("the registry", &self.registry)] {
+        for (owner, claim) in [
+            ("node1", &self.node_volume_dir),
+            ("the registry", &self.registry_volume_dir),
+        ] {
             ensure!(
                 data_in(claim)?.is_empty(),
                 "the claim of {owner} holds data, which a restore never overwrites. If an earlier restore has finished, install \
@@ -179,20 +182,20 @@ impl MountedClaims {
     /// The validator must not be deleted and created again. Its new key would need a second restart
     /// record, and the authority key signs only one record for each epoch.
     fn roll_back(&self, staged_node: &Path) -> anyhow::Result<()> {
-        let registry_copy = self.registry.join(WORK);
+        let registry_copy = self.registry_volume_dir.join(WORK);
 
         // The store is moved last. Unless it is still staged, the claims hold a finished restore or
         // unrelated data, and neither may be touched.
         let was_interrupted = staged_node.exists()
             && store::directory(&registry_copy).exists()
-            && !store::directory(&self.registry).exists();
+            && !store::directory(&self.registry_volume_dir).exists();
         if !was_interrupted {
             return Ok(());
         }
 
         for (claim, staged) in [
-            (&self.registry, registry_copy.as_path()),
-            (&self.node, staged_node),
+            (&self.registry_volume_dir, registry_copy.as_path()),
+            (&self.node_volume_dir, staged_node),
         ] {
             for name in data_in(claim)? {
                 let destination = staged.join(&name);
@@ -210,7 +213,7 @@ impl MountedClaims {
         self.check_empty()?;
 
         // The registry was staged on node1's claim, and a rename cannot cross file systems.
-        let registry_copy = self.registry.join(WORK);
+        let registry_copy = self.registry_volume_dir.join(WORK);
         if registry_copy.exists() {
             fs::remove_dir_all(&registry_copy).at("remove", &registry_copy)?;
         }
@@ -218,20 +221,20 @@ impl MountedClaims {
 
         // Remove the authority key from node1's claim before the validator is moved into place, so
         // that no interruption leaves the key there. A repeated restore stages the registry again.
-        let trash = self.node.join(WORK).join("spent");
+        let trash = self.node_volume_dir.join(WORK).join("spent");
         if trash.exists() {
             fs::remove_dir_all(&trash).at("remove", &trash)?;
         }
         fs::rename(staged_registry, &trash)
             .and_then(|()| fs::remove_dir_all(&trash))
             .at("remove", staged_registry)?;
-        remove_if_there(&self.node.join(WORK).join(AUTHORITY_KEY_COPY))?;
+        remove_if_there(&self.node_volume_dir.join(WORK).join(AUTHORITY_KEY_COPY))?;
 
         // Move the registry's store last, which makes an interruption harmless. A registry without
         // a store does not start the validator, and forms no new chain while node1's claim exists.
         for (staged, claim) in [
-            (staged_node, &self.node),
-            (registry_copy.as_path(), &self.registry),
+            (staged_node, &self.node_volume_dir),
+            (registry_copy.as_path(), &self.registry_volume_dir),
         ] {
             let mut names = names_in(staged)?;
             names.sort_by_key(|name| staged.join(name) == store::directory(staged));
@@ -242,7 +245,7 @@ impl MountedClaims {
             }
         }
 
-        for claim in [&self.node, &self.registry] {
+        for claim in [&self.node_volume_dir, &self.registry_volume_dir] {
             let work = claim.join(WORK);
             fs::remove_dir_all(&work).at("remove", &work)?;
             sync_dir(claim)?;

@@ -19,7 +19,7 @@ use axolotl_chain::{
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
     BlockRanges, Height,
-    registry_api::{CatchUp, StatusResponse},
+    registry_api::{CatchUpProgress, StatusResponse},
 };
 use axolotl_registry_server::restored_from;
 use axolotl_settings::{Role, Sources};
@@ -33,7 +33,7 @@ use super::{
     backup::Backup,
     pipeline::PlannedRestore,
     site,
-    sources::{HistorySource, SourceLocation},
+    sources::{HistorySource, HistorySourceLocation},
     survey::RestoreSurvey,
     target::RestoreTarget,
 };
@@ -105,12 +105,12 @@ fn contiguous_from(floor: Height, blocks: &BlockRanges) -> BlockRanges {
 }
 
 /// A source that offers only the blocks of the planned chain, although it may have others.
-struct FilteredHistory {
+struct PlannedBlocksOnlyHistory {
     source: Box<dyn StoredHistory>,
     planned_blocks: BlockRanges,
 }
 
-impl StoredHistory for FilteredHistory {
+impl StoredHistory for PlannedBlocksOnlyHistory {
     fn holds(&self) -> BlockRanges {
         self.source.holds().intersection(&self.planned_blocks)
     }
@@ -124,13 +124,13 @@ impl StoredHistory for FilteredHistory {
 /// The history sources of a plan, ready to be opened: each disk of the site is resolved to a
 /// directory.
 #[derive(Clone)]
-pub(super) struct ReadableSources(Vec<HistorySource>);
+pub(super) struct ReadableHistorySources(Vec<HistorySource>);
 
-impl ReadableSources {
+impl ReadableHistorySources {
     /// Returns the backups and the disks outside the site, which no restored node will run on.
     fn outside_site(restore: &PlannedRestore<'_>) -> Self {
         let mut sources = restore.history_sources.sources.clone();
-        sources.retain(|source| !matches!(source.location, SourceLocation::SiteDisk { .. }));
+        sources.retain(|source| !matches!(source.location, HistorySourceLocation::SiteDisk { .. }));
         Self(sources)
     }
 
@@ -139,7 +139,7 @@ impl ReadableSources {
         restore: &PlannedRestore<'_>,
         state_disk: Option<&Path>,
     ) -> anyhow::Result<Self> {
-        let state_label = restore.plan.state_disk().map(|disk| &disk.name);
+        let state_label = restore.plan.state_disk().map(|disk| &disk.label_or_path);
         // A Docker volume must be copied to be read. That is only worthwhile if the volume has
         // blocks that the other sources lack.
         let needs_copies = restore.site.home().is_none();
@@ -147,21 +147,23 @@ impl ReadableSources {
         let mut readable = Vec::new();
         for mut source in restore.history_sources.sources.iter().cloned() {
             let directory = match (&source.location, state_disk) {
-                (SourceLocation::SiteDisk { label }, Some(directory))
+                (HistorySourceLocation::SiteDisk { label }, Some(directory))
                     if Some(label) == state_label =>
                 {
                     Some(directory.to_owned())
                 }
-                (SourceLocation::SiteDisk { .. }, _) if needs_copies && source.is_redundant => {
+                (HistorySourceLocation::SiteDisk { .. }, _)
+                    if needs_copies && source.is_redundant =>
+                {
                     continue;
                 }
-                (SourceLocation::SiteDisk { label }, _) => {
+                (HistorySourceLocation::SiteDisk { label }, _) => {
                     Some(restore.site.disk(label, restore.work_dir)?)
                 }
-                (SourceLocation::Directory(path), _) => Some(std::path::absolute(path)?),
+                (HistorySourceLocation::Directory(path), _) => Some(std::path::absolute(path)?),
                 _ => None,
             };
-            source.location = directory.map_or(source.location, SourceLocation::Directory);
+            source.location = directory.map_or(source.location, HistorySourceLocation::Directory);
             readable.push(source);
         }
         Ok(Self(readable))
@@ -189,7 +191,8 @@ impl ReadableSources {
         let paths = sources
             .into_iter()
             .filter_map(|source| match &source.location {
-                SourceLocation::Directory(path) | SourceLocation::Snapshot(path, _) => Some(path),
+                HistorySourceLocation::Directory(path)
+                | HistorySourceLocation::Snapshot(path, _) => Some(path),
                 _ => None,
             });
         paths.collect()
@@ -197,10 +200,13 @@ impl ReadableSources {
 }
 
 /// Returns the archive at a location, if it is one.
-fn archive_at<'a>(location: &SourceLocation, survey: &'a RestoreSurvey) -> Option<&'a Backup> {
+fn archive_at<'a>(
+    location: &HistorySourceLocation,
+    survey: &'a RestoreSurvey,
+) -> Option<&'a Backup> {
     match location {
-        SourceLocation::SourceArchive => survey.backup.as_ref(),
-        SourceLocation::DestinationArchive => survey.destination_archive.as_ref(),
+        HistorySourceLocation::SourceArchive => survey.backup.as_ref(),
+        HistorySourceLocation::DestinationArchive => survey.destination_archive.as_ref(),
         _ => None,
     }
 }
@@ -212,18 +218,18 @@ fn open_source(
 ) -> anyhow::Result<Box<dyn StoredHistory>> {
     let planned_blocks = source.blocks.clone();
     let history: Box<dyn StoredHistory> = match &source.location {
-        SourceLocation::Directory(path) => {
+        HistorySourceLocation::Directory(path) => {
             Box::new(StoppedNodeBlocks::open(path, restore.survey.origin())?)
         }
-        SourceLocation::Snapshot(path, spec) => {
+        HistorySourceLocation::Snapshot(path, spec) => {
             let stream = file_stream(path.clone(), Arc::clone(spec));
             Box::new(SnapshotBlocks::new(stream, planned_blocks.clone()))
         }
         location => archive_at(location, &restore.survey)
             .expect("a readable source is a directory, a snapshot or a surveyed archive")
-            .history(&restore.plan.end.timelines),
+            .history(&restore.plan.last_kept_block.timelines),
     };
-    Ok(Box::new(FilteredHistory {
+    Ok(Box::new(PlannedBlocksOnlyHistory {
         source: history,
         planned_blocks,
     }))
@@ -232,8 +238,8 @@ fn open_source(
 /// The blocks that a chain starts without, and the sources that have them.
 pub(super) struct DeferredHistory {
     /// The deferred blocks that the plan has promised. The restore fails if they do not come back.
-    pub(super) promised_blocks: BlockRanges,
-    sources: ReadableSources,
+    pub(super) blocks_to_deliver_later: BlockRanges,
+    sources: ReadableHistorySources,
 }
 
 impl DeferredHistory {
@@ -241,14 +247,17 @@ impl DeferredHistory {
     /// is promised, but the nodes get those that they lack and a source outside the site has.
     pub(super) fn of_survivors(restore: &PlannedRestore<'_>) -> Self {
         Self {
-            promised_blocks: BlockRanges::default(),
-            sources: ReadableSources::outside_site(restore),
+            blocks_to_deliver_later: BlockRanges::default(),
+            sources: ReadableHistorySources::outside_site(restore),
         }
     }
 
     /// Returns the deferred history of a restart: the oldest blocks, up to the first one that
     /// cannot be served after the start.
-    pub(super) fn of_restart(restore: &PlannedRestore<'_>, sources: &ReadableSources) -> Self {
+    pub(super) fn of_restart(
+        restore: &PlannedRestore<'_>,
+        sources: &ReadableHistorySources,
+    ) -> Self {
         let backup_url = restore.startup.plan.text(Role::Registry, "BACKUP_URL");
         let is_served_later =
             |source: &HistorySource| match archive_at(&source.location, &restore.survey) {
@@ -261,7 +270,7 @@ impl DeferredHistory {
                 // Old disks cannot be read later: the registry's pod does not mount the disks of
                 // the restore Job, and the playbooks move them away.
                 None if matches!(restore.target, RestoreTarget::Claims(_)) => {
-                    matches!(source.location, SourceLocation::Snapshot(..))
+                    matches!(source.location, HistorySourceLocation::Snapshot(..))
                 }
                 None => true,
             };
@@ -271,7 +280,7 @@ impl DeferredHistory {
         let is_archive =
             |source: &HistorySource| archive_at(&source.location, &restore.survey).is_some();
         let (archives, files) = later_sources.0.iter().cloned().partition(is_archive);
-        let in_archives = ReadableSources(archives).open(restore).holds();
+        let in_archives = ReadableHistorySources(archives).open(restore).holds();
 
         // If the archives reach down to the oldest block, defer only their blocks. The few blocks
         // above them are then loaded before the start, and the archiver can finish on its own.
@@ -279,10 +288,10 @@ impl DeferredHistory {
         let deferrable = if in_archives.contains(oldest) {
             in_archives
         } else {
-            in_archives.union(&ReadableSources(files).open(restore).holds())
+            in_archives.union(&ReadableHistorySources(files).open(restore).holds())
         };
         Self {
-            promised_blocks: contiguous_from(oldest, &deferrable),
+            blocks_to_deliver_later: contiguous_from(oldest, &deferrable),
             sources: later_sources,
         }
     }
@@ -295,7 +304,7 @@ impl DeferredHistory {
         new: impl Fn() -> anyhow::Result<PathBuf>,
     ) -> anyhow::Result<()> {
         for source in &mut self.sources.0 {
-            if let SourceLocation::Directory(disk) = &mut source.location
+            if let HistorySourceLocation::Directory(disk) = &mut source.location
                 && let Ok(inside) = disk.strip_prefix(old)
             {
                 *disk = new()?.join(inside);
@@ -315,30 +324,30 @@ impl DeferredHistory {
     }
 
     /// Opens the sources, which must have been moved to their final paths by now.
-    pub(super) fn open(self, restore: &PlannedRestore<'_>) -> HistoryDelivery {
-        HistoryDelivery {
+    pub(super) fn open(self, restore: &PlannedRestore<'_>) -> DeferredHistoryDelivery {
+        DeferredHistoryDelivery {
             sources: self.sources.open(restore),
             deferred: self,
-            work: None,
+            volume_copies_temp_dir: None,
         }
     }
 }
 
 /// Deferred history with its sources open, which this command serves once the chain runs.
-pub(super) struct HistoryDelivery {
+pub(super) struct DeferredHistoryDelivery {
     sources: JoinedHistory,
     deferred: DeferredHistory,
     /// Keeps the temporary copies of Docker volumes from being deleted while they are served.
-    work: Option<TempDir>,
+    volume_copies_temp_dir: Option<TempDir>,
 }
 
-impl HistoryDelivery {
+impl DeferredHistoryDelivery {
     /// Takes over the directory for temporary files. The directory is deleted at once, unless a
     /// source is inside it, as the copy of a Docker volume is.
     pub(super) fn with_work_directory(mut self, work: TempDir) -> Self {
         let paths = self.deferred.sources.paths();
         let contains_source = paths.iter().any(|path| path.starts_with(work.path()));
-        self.work = contains_source.then_some(work);
+        self.volume_copies_temp_dir = contains_source.then_some(work);
         self
     }
 
@@ -367,9 +376,9 @@ impl HistoryDelivery {
     /// Does the work of [`Self::deliver`]. Fails if a promised block is still missing afterwards.
     async fn serve(self, registry: &RegistryClient) -> anyhow::Result<()> {
         let reader = HistoryReader::new(registry, None);
-        let promised = self.deferred.promised_blocks;
+        let promised = self.deferred.blocks_to_deliver_later;
 
-        let missing = reader.ask().await?.missing;
+        let missing = reader.ask().await?.missing_blocks;
         let to_serve = missing.intersection(&self.sources.holds());
         let still_missing = if to_serve.is_empty() {
             missing
@@ -385,7 +394,7 @@ impl HistoryDelivery {
             lost.is_empty(),
             "the backup could not supply {lost}. `axolotl snapshot serve` takes them from another backup or a node's data"
         );
-        drop(self.work);
+        drop(self.volume_copies_temp_dir);
 
         // Some node holds each restored block now, and the other nodes copy it from their peers.
         let restored = promised.union(&to_serve.without(&still_missing));
@@ -414,9 +423,10 @@ async fn await_backfill(registry: &RegistryClient, floor: Height) -> anyhow::Res
             .nodes
             .values()
             .filter_map(|node| match node.catching_up {
-                Some(CatchUp::History { oldest, .. }) if node.is_healthy => {
-                    oldest.0.checked_sub(floor.0)
-                }
+                Some(CatchUpProgress::History {
+                    oldest_block: oldest,
+                    ..
+                }) if node.is_healthy => oldest.0.checked_sub(floor.0),
                 _ => None,
             })
             .fold(0, u64::saturating_add);

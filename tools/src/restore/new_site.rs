@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use axolotl_common::{
     Appointment, Hash, Member, NodeId, SignedRecord, key_file,
-    recovery::{RestartFault, check_restart},
+    recovery::{ChainRestartFault, check_restart},
 };
 use axolotl_files::{copy_text, create_private_dir, remove_if_there, sync_dir, write_atomic};
 use axolotl_ledger::ChainSpec;
@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// The authority key that signs the restart record, with its appointment if it has one.
-pub(super) struct RestartSigner {
+pub(super) struct RestartRecordSigner {
     pub(super) key: AuthorityKey,
     pub(super) appointment: Option<Appointment>,
 }
@@ -41,20 +41,22 @@ pub(super) struct RestartSigner {
 /// stay until the restart is finished or discarded.
 #[derive(Clone, Debug, Serialize, thiserror::Error)]
 #[error(
-    "the restart needs the approval of {needed} offline keys, and has {have}. Each holder runs:\n  axolotl authority \
+    "the restart needs the approval of {required_approvals} offline keys, and has {collected_approvals}. Each holder runs:\n  axolotl authority \
      approve-restart --genesis {} --key KEY --file {}\nThen repeat this command",
-    quoted(&.genesis.to_string_lossy()),
-    quoted(&.record.to_string_lossy())
+    quoted(&.genesis_file.to_string_lossy()),
+    quoted(&.restart_record_file.to_string_lossy())
 )]
 pub(super) struct UnapprovedRestart {
-    record: PathBuf,
-    genesis: PathBuf,
+    #[serde(rename = "record")]
+    restart_record_file: PathBuf,
+    #[serde(rename = "genesis")]
+    genesis_file: PathBuf,
     /// Number of approvals that the record needs.
     #[serde(skip)]
-    needed: usize,
+    required_approvals: usize,
     /// Number of approvals that the record has.
     #[serde(skip)]
-    have: usize,
+    collected_approvals: usize,
 }
 
 /// The site to be staged for a restart that the operator has accepted.
@@ -67,14 +69,14 @@ pub(super) struct NewSite<'a> {
     /// Directory with the verified chain. It is not read once the record is signed.
     pub(super) chain_directory: &'a Path,
     /// Hash of the chain's last block, above which the restart record takes effect.
-    pub(super) base_hash: Hash,
+    pub(super) last_block_hash: Hash,
     /// Number of validators, if a particular number was requested.
     pub(super) requested_validators: Option<usize>,
     /// Number of validators if none was requested.
     pub(super) default_validators: usize,
     /// Number of the new epoch, if the plan fixes it.
-    pub(super) epoch: Option<u64>,
-    pub(super) signer: &'a RestartSigner,
+    pub(super) new_epoch: Option<u64>,
+    pub(super) signer: &'a RestartRecordSigner,
 }
 
 impl NewSite<'_> {
@@ -140,7 +142,7 @@ impl NewSite<'_> {
         let restart = Restart {
             endorsements: Vec::new(),
             validators,
-            epoch: self.epoch,
+            epoch: self.new_epoch,
             appointment: self.signer.appointment.clone(),
         };
         let text = serde_json::to_vec_pretty(&restart.sign(&chain, &self.signer.key).await?)?;
@@ -156,11 +158,11 @@ impl NewSite<'_> {
         let has_same_base = record
             .handover
             .as_ref()
-            .is_some_and(|handover| handover.base == self.base_hash);
+            .is_some_and(|handover| handover.base_block_hash == self.last_block_hash);
         let has_same_size = self
             .requested_validators
             .is_none_or(|nodes| nodes == record.members.len());
-        let has_same_epoch = self.epoch.is_none_or(|epoch| epoch == record.number.0);
+        let has_same_epoch = self.new_epoch.is_none_or(|epoch| epoch == record.number.0);
         ensure!(
             has_same_base && has_same_size && has_same_epoch,
             "there is an unfinished restart from another block, or with another --nodes or epoch. Repeat that command, or discard it with `{}`",
@@ -171,15 +173,15 @@ impl NewSite<'_> {
             check_restart(&spec.chain, &spec.authorities, signed),
             &spec.authorities.offline_keys,
         ) {
-            (Err(RestartFault::NotApproved), Some(offline)) => {
+            (Err(ChainRestartFault::NotApproved), Some(offline)) => {
                 // The holders of the offline keys need the genesis after this command has ended.
                 let genesis = staging.path().join(GENESIS);
                 copy_text(self.genesis_file, &genesis)?;
                 bail!(UnapprovedRestart {
-                    record: staging.record(),
-                    genesis,
-                    needed: offline.threshold,
-                    have: signed.approvals.len()
+                    restart_record_file: staging.record(),
+                    genesis_file: genesis,
+                    required_approvals: offline.threshold,
+                    collected_approvals: signed.approvals.len()
                 })
             }
             (checked, _) => Ok(checked?),

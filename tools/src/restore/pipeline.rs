@@ -23,14 +23,14 @@ use super::{
     RestoreArgs,
     backup::Backup,
     claims,
-    history::{self, HistoryDelivery},
-    plan::Procedure,
+    history::{self, DeferredHistoryDelivery},
+    plan::RestoreProcedure,
     planning::{self, RestorePlan},
     report::RestoreReport,
     restart,
     revive::{self, RecoveryDecision},
     settings,
-    site::{self, Site},
+    site::{self, LockedSite},
     sources::HistorySources,
     survey::RestoreSurvey,
     target::RestoreTarget,
@@ -48,7 +48,7 @@ pub(super) struct PlannedRestore<'a> {
     pub(super) args: &'a RestoreArgs,
     pub(super) target: &'a RestoreTarget,
     pub(super) startup: Startup,
-    pub(super) site: &'a Site,
+    pub(super) site: &'a LockedSite,
     /// The directory for temporary files.
     pub(super) work_dir: &'a Path,
     pub(super) survey: RestoreSurvey,
@@ -64,7 +64,7 @@ pub(super) struct PreparedRestore {
     /// What the registry must be asked for once it runs.
     pub(super) decision: Option<RecoveryDecision>,
     /// The older blocks to deliver once the chain runs.
-    pub(super) history: Option<HistoryDelivery>,
+    pub(super) history: Option<DeferredHistoryDelivery>,
 }
 
 impl From<RestoreReport> for PreparedRestore {
@@ -78,14 +78,14 @@ impl From<RestoreReport> for PreparedRestore {
 
 /// A confirmation that a plan needs from the operator, by a flag or as the answer to a question.
 struct RequiredConsent {
-    flag: &'static str,
+    cli_flag: &'static str,
     question: &'static str,
     is_given: bool,
 }
 
 impl PlannedRestore<'_> {
     fn is_restart(&self) -> bool {
-        self.plan.procedure == Procedure::Restart
+        self.plan.procedure == RestoreProcedure::Restart
     }
 
     fn required_consents(&self) -> Vec<RequiredConsent> {
@@ -99,14 +99,14 @@ impl PlannedRestore<'_> {
 
         if may_lose_blocks || !self.survey.has_own_registry() {
             consents.push(RequiredConsent {
-                flag: "--old-site-is-off",
+                cli_flag: "--old-site-is-off",
                 question: "A registry or validators that are only cut off could fork the chain. Are the lost ones off for good?",
                 is_given: self.args.old_site_is_off,
             });
         }
         if may_lose_blocks {
             consents.push(RequiredConsent {
-                flag: "--accept-data-loss",
+                cli_flag: "--accept-data-loss",
                 question: "Permanently give up every later block?",
                 is_given: self.args.accept_data_loss,
             });
@@ -123,7 +123,7 @@ impl PlannedRestore<'_> {
             _ => self
                 .required_consents()
                 .iter()
-                .map(|consent| consent.flag)
+                .map(|consent| consent.cli_flag)
                 .collect(),
         }
     }
@@ -135,7 +135,7 @@ impl PlannedRestore<'_> {
             RestoreTarget::EmptyHome(_) => {
                 return Ok(confirm_loss(
                     self.args.accept_data_loss,
-                    self.plan.end.height,
+                    self.plan.last_kept_block.height,
                 )?);
             }
             _ => {}
@@ -143,7 +143,7 @@ impl PlannedRestore<'_> {
 
         let mut missing = self.required_consents();
         missing.retain(|consent| !consent.is_given);
-        let missing_flags: Vec<&str> = missing.iter().map(|consent| consent.flag).collect();
+        let missing_flags: Vec<&str> = missing.iter().map(|consent| consent.cli_flag).collect();
         for consent in &missing {
             ask(consent.question, &missing_flags.join(" "))?;
         }
@@ -169,7 +169,7 @@ impl PlannedRestore<'_> {
         };
         let nodes = self
             .survey
-            .stores
+            .registry_stores
             .iter()
             .flat_map(|stored| stored.nodes.values());
         let (site_nodes, outside_nodes): (Vec<_>, Vec<_>) =
@@ -189,7 +189,7 @@ impl PlannedRestore<'_> {
     /// archive grows.
     pub(super) async fn ensure_chain_runs_nowhere_else(&self) -> anyhow::Result<()> {
         old_site::ensure_only(
-            self.plan.end.genesis,
+            self.plan.last_kept_block.genesis_hash,
             &self.args.old_node,
             &self.outside_rpc_addresses(),
             self.site.home(),
@@ -219,8 +219,8 @@ impl PlannedRestore<'_> {
             revive::check_registry(self).await?;
         }
         match self.plan.procedure {
-            Procedure::Restart => restart::check(self).await,
-            Procedure::ForcedRecovery => self.ensure_chain_runs_nowhere_else().await,
+            RestoreProcedure::Restart => restart::check(self).await,
+            RestoreProcedure::ForcedRecovery => self.ensure_chain_runs_nowhere_else().await,
             _ => Ok(()),
         }
     }
@@ -228,7 +228,12 @@ impl PlannedRestore<'_> {
     /// Checks the settings as `up` will, so that a fault shows before any data is replaced.
     fn check_start(&self, settings: &Settings) -> anyhow::Result<()> {
         let max_validators = self.site.max_validators();
-        let default_nodes = self.plan.end.validators.len().min(max_validators);
+        let default_nodes = self
+            .plan
+            .last_kept_block
+            .validators
+            .len()
+            .min(max_validators);
         let nodes = self.args.nodes.or(default_nodes.try_into().ok());
         ensure!(
             nodes.is_none_or(|nodes| usize::from(nodes) <= max_validators),
@@ -262,7 +267,7 @@ impl PlannedRestore<'_> {
 
         // A dry run checks less. The playbooks make it while the surviving nodes still run, and
         // without a backup they supply the key file and the appointment only afterwards.
-        restart::check_has_no_owners(&self.plan.end)?;
+        restart::check_has_no_owners(&self.plan.last_kept_block)?;
         if self.args.authority_key.is_none()
             && probe_authority_command(&self.startup).await?.is_some()
             && self.survey.backup.is_some()

@@ -1,6 +1,6 @@
 //! Chooses the restore procedure that loses the fewest blocks (decision 58). This module is pure.
 //!
-//! A *copy* of the chain is a node's disk or a backup, and its [`Position`] describes its last
+//! A *copy* of the chain is a node's disk or a backup, and its [`ChainEndSummary`] describes its last
 //! block. The *best* copy is the one with the highest [`rank`]. A *survivor* is a validator that
 //! the site can start, and that can safely vote on the block after the best copy's last one.
 //!
@@ -9,9 +9,9 @@
 
 use std::collections::BTreeSet;
 
-use axolotl_chain::Position;
+use axolotl_chain::ChainEndSummary;
 use axolotl_common::{CommitCertificate, Epoch, Height};
-use axolotl_consensus::{LogEnd, SignedVote};
+use axolotl_consensus::{OwnVoteLogRange, SignedVote};
 use axolotl_storage::data_dir::VolumeIdentity;
 use serde::Serialize;
 
@@ -20,7 +20,7 @@ use crate::snapshot::disk::DiskState;
 /// The procedures that bring a chain back, the most preferred first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Procedure {
+pub(super) enum RestoreProcedure {
     /// The registry and a quorum of validators survive, and only have to be started.
     Start,
     /// A quorum survives, and a registry that is restored from the backup takes it over.
@@ -33,7 +33,7 @@ pub(super) enum Procedure {
     Restart,
 }
 
-impl Procedure {
+impl RestoreProcedure {
     pub(super) fn may_lose_blocks(self) -> bool {
         matches!(self, Self::ForcedRecovery | Self::Restart)
     }
@@ -43,7 +43,7 @@ impl Procedure {
 #[derive(Clone, Debug)]
 pub(super) struct SurvivingDisk {
     /// The node's label in the site, or the path that `--disk` named.
-    pub(super) name: String,
+    pub(super) label_or_path: String,
     /// Whether the disk belongs to the site, which can then start its node.
     pub(super) is_in_site: bool,
     /// Why the node is no survivor although it would start. Set by [`detect_flaws`].
@@ -52,13 +52,13 @@ pub(super) struct SurvivingDisk {
 }
 
 impl SurvivingDisk {
-    pub(super) fn position(&self) -> &Position {
+    pub(super) fn position(&self) -> &ChainEndSummary {
         &self.state.holdings.position
     }
 
     /// Returns whether the node can vote in the epoch of `position`: its key holds a seat on this
     /// volume, and the node itself knows no reason not to vote.
-    pub(super) fn can_vote_at(&self, position: &Position) -> bool {
+    pub(super) fn can_vote_at(&self, position: &ChainEndSummary) -> bool {
         let VolumeIdentity {
             public_key,
             volume_id,
@@ -72,7 +72,7 @@ impl SurvivingDisk {
     }
 
     /// Returns whether the site can start the node as a validator in the epoch of `position`.
-    pub(super) fn is_site_validator_at(&self, position: &Position) -> bool {
+    pub(super) fn is_site_validator_at(&self, position: &ChainEndSummary) -> bool {
         self.is_in_site && self.can_vote_at(position)
     }
 }
@@ -91,7 +91,7 @@ pub(super) enum DiskFlaw {
 /// the registry's commit certificate. `best` is the best of all copies.
 pub(super) fn detect_flaws(
     disks: &mut [SurvivingDisk],
-    best: &Position,
+    best: &ChainEndSummary,
     certificate: Option<&CommitCertificate>,
 ) {
     let logs = disks.iter().filter_map(|disk| disk.state.log.as_ref());
@@ -108,7 +108,7 @@ pub(super) fn detect_flaws(
         // A running node shows no log. It has already checked its log against its peers' evidence.
         let Some(log) = &disk.state.log else { continue };
 
-        let log_end = LogEnd {
+        let log_end = OwnVoteLogRange {
             complete_from: (disk.position().height.next(), disk.position().epoch),
             highest_own_vote: log.own,
         };
@@ -132,7 +132,7 @@ pub(super) fn detect_flaws(
 /// would repair the disk.
 pub(super) fn find_repairable_disk<'a>(
     disks: &'a [SurvivingDisk],
-    best: &Position,
+    best: &ChainEndSummary,
 ) -> Option<&'a SurvivingDisk> {
     let is_site_validator = |disk: &&SurvivingDisk| disk.is_site_validator_at(best);
     let highest_head = disks
@@ -150,7 +150,7 @@ pub(super) fn find_repairable_disk<'a>(
 
 /// Returns the key that orders copies of a chain: timeline, height, epoch. The timeline comes
 /// first, because a node on an abandoned timeline may have the higher head.
-pub(super) fn rank(position: &Position) -> (Epoch, Height, Epoch) {
+pub(super) fn rank(position: &ChainEndSummary) -> (Epoch, Height, Epoch) {
     (
         position.timelines.current().epoch,
         position.height,
@@ -160,7 +160,10 @@ pub(super) fn rank(position: &Position) -> (Epoch, Height, Epoch) {
 
 /// Returns the site's validators that can continue the chain that ends at `end`. Several disks
 /// with the same key count once.
-pub(super) fn survivors<'a>(disks: &'a [SurvivingDisk], end: &Position) -> Vec<&'a SurvivingDisk> {
+pub(super) fn survivors<'a>(
+    disks: &'a [SurvivingDisk],
+    end: &ChainEndSummary,
+) -> Vec<&'a SurvivingDisk> {
     let is_on_same_branch = |disk: &SurvivingDisk| {
         end.timelines
             .includes_state_of(&disk.position().timelines, disk.position().height)
@@ -183,13 +186,13 @@ pub(super) fn survivors<'a>(disks: &'a [SurvivingDisk], end: &Position) -> Vec<&
 /// as opposed to a restored one.
 pub(super) fn choose(
     disks: &[SurvivingDisk],
-    best: &Position,
+    best: &ChainEndSummary,
     final_height: Height,
     has_own_registry: bool,
-) -> Procedure {
+) -> RestoreProcedure {
     let survivors = survivors(disks, best);
     let Some(survivors_head) = survivors.iter().map(|disk| disk.position().height).max() else {
-        return Procedure::Restart;
+        return RestoreProcedure::Restart;
     };
 
     // A node on an old copy may not notice that its disk was rolled back. If it formed a quorum
@@ -201,7 +204,7 @@ pub(super) fn choose(
         disk.is_site_validator_at(disk.position()) && disk.position().height < final_height
     };
     if has_voting_old_copy && disks.iter().filter(is_lagging_validator).count() >= best.quorum {
-        return Procedure::Restart;
+        return RestoreProcedure::Restart;
     }
 
     // Survivors that all lack a final block may be undetected old copies, and would sign another
@@ -220,23 +223,23 @@ pub(super) fn choose(
     let survivors_are_current = survivors_head >= final_height || is_chain_running;
 
     let has_quorum = survivors.len() >= best.quorum;
-    let has_enough_for_recovery = survivors.len() >= best.fewest_survivors;
+    let has_enough_for_recovery = survivors.len() >= best.min_survivors_for_recovery;
     if survivors_are_current {
         if has_quorum && has_own_registry {
-            Procedure::Start
+            RestoreProcedure::Start
         } else if has_quorum {
-            Procedure::TakeOver
+            RestoreProcedure::TakeOver
         } else if has_enough_for_recovery && has_own_registry {
-            Procedure::Recovery
+            RestoreProcedure::Recovery
         } else {
-            Procedure::ForcedRecovery
+            RestoreProcedure::ForcedRecovery
         }
     } else if survivors_head >= best.height && !has_enough_for_recovery {
         // No readable copy is higher than the survivors, so a restart would keep no more blocks.
         // A forced recovery also keeps a block that survives only as a lock; a restart drops it.
-        Procedure::ForcedRecovery
+        RestoreProcedure::ForcedRecovery
     } else {
-        Procedure::Restart
+        RestoreProcedure::Restart
     }
 }
 

@@ -1,7 +1,7 @@
 //! Turns a survey and the operator's flags into a plan: which timeline, which procedure, and for a
 //! restart which block and which epoch.
 //!
-//! A *copy* of the chain is a disk or an archived timeline, represented by the [`Position`] of its
+//! A *copy* of the chain is a disk or an archived timeline, represented by the [`ChainEndSummary`] of its
 //! last readable block. The *best* copy is the one with the highest [`rank`]. The *base* of a
 //! restart is the block from which the new validators continue. A timeline is *disowned* if the
 //! operator has given it up with `axolotl backup disown`.
@@ -10,17 +10,17 @@ use std::cmp::Reverse;
 
 use anyhow::{Context, bail, ensure};
 use axolotl_archive::{Branch, TimelineId};
-use axolotl_chain::Position;
+use axolotl_chain::ChainEndSummary;
 use axolotl_client::output;
 use axolotl_common::{Epoch, Frontier, FrontierGap, Height};
 
 use super::{
     RestoreArgs,
-    backup::{Backup, VerifiedSpan},
-    plan::{self, Procedure, SurvivingDisk, rank},
-    repeat::{EarlierRestart, RequestedBase},
+    backup::{Backup, VerifiedBackupSpan},
+    plan::{self, RestoreProcedure, SurvivingDisk, rank},
+    repeat::{EarlierChainRestart, RequestedRestartBlock},
     survey::{RestoreSurvey, knows_timeline},
-    timeline::{self, TimelineName, timeline_of},
+    timeline::{self, TimelineSelector, timeline_of},
 };
 use crate::{
     backup::stored::shortfall,
@@ -29,24 +29,24 @@ use crate::{
 
 /// What a restore will do.
 pub(super) struct RestorePlan {
-    pub(super) procedure: Procedure,
+    pub(super) procedure: RestoreProcedure,
     /// The last block that is sure to be kept.
-    pub(super) end: Position,
+    pub(super) last_kept_block: ChainEndSummary,
     /// For a restart: where the state of that block comes from.
-    pub(super) state_source: Option<StateSource>,
+    pub(super) state_source: Option<RestartStateSource>,
     /// For a restart: the new epoch.
     pub(super) new_epoch: Option<Epoch>,
     /// For `--unpack`: why the chain cannot restart from the files, which are then only an export.
     pub(super) restart_refusal: Option<RestartRefusal>,
     /// The restart that an earlier run of this command has made, and that this run only finishes.
-    pub(super) earlier_restart: Option<EarlierRestart>,
+    pub(super) earlier_restart: Option<EarlierChainRestart>,
 }
 
 impl RestorePlan {
-    fn new(procedure: Procedure, end: Position) -> Self {
+    fn new(procedure: RestoreProcedure, end: ChainEndSummary) -> Self {
         Self {
             procedure,
-            end,
+            last_kept_block: end,
             state_source: None,
             new_epoch: None,
             restart_refusal: None,
@@ -57,27 +57,27 @@ impl RestorePlan {
     /// Returns the disk that has the state of a restart, unless that comes from the backup.
     pub(super) fn state_disk(&self) -> Option<&SurvivingDisk> {
         match &self.state_source {
-            Some(StateSource::Disk(disk)) => Some(disk),
+            Some(RestartStateSource::Disk(disk)) => Some(disk),
             _ => None,
         }
     }
 }
 
 /// Where the state of a restart comes from.
-pub(super) enum StateSource {
+pub(super) enum RestartStateSource {
     Disk(Box<SurvivingDisk>),
-    Backup(Box<VerifiedSpan>),
+    Backup(Box<VerifiedBackupSpan>),
 }
 
 /// The flags that choose a block or force a restart.
 #[derive(Clone, Copy, Default)]
 struct RestartFlags {
-    timeline: Option<TimelineName>,
+    timeline: Option<TimelineSelector>,
     height: Option<Height>,
     /// `--no-start`: the validators are for other machines, so they must be new.
     needs_new_validators: bool,
     /// `--unpack`: the command only writes files.
-    only_unpacks: bool,
+    only_writes_files: bool,
 }
 
 impl RestartFlags {
@@ -86,7 +86,7 @@ impl RestartFlags {
     }
 
     fn forces_restart(&self) -> bool {
-        self.chooses_block() || self.needs_new_validators || self.only_unpacks
+        self.chooses_block() || self.needs_new_validators || self.only_writes_files
     }
 }
 
@@ -96,7 +96,7 @@ pub(super) fn make(survey: &mut RestoreSurvey, args: &RestoreArgs) -> anyhow::Re
         timeline: args.timeline,
         height: args.height.map(Height),
         needs_new_validators: args.no_start,
-        only_unpacks: args.unpack.is_some(),
+        only_writes_files: args.unpack.is_some(),
     };
 
     // Only --timeline changes the candidates, because it may name a disowned timeline.
@@ -114,7 +114,7 @@ pub(super) fn make(survey: &mut RestoreSurvey, args: &RestoreArgs) -> anyhow::Re
     {
         let mut plan = if flags.needs_new_validators {
             let newest = newest_in_site(survey).context("the site has no disk")?;
-            RestorePlan::new(Procedure::Start, newest.clone())
+            RestorePlan::new(RestoreProcedure::Start, newest.clone())
         } else {
             plan_new_restore(survey, RestartFlags::default(), &default_candidates)?
         };
@@ -133,7 +133,7 @@ pub(super) fn make(survey: &mut RestoreSurvey, args: &RestoreArgs) -> anyhow::Re
 }
 
 /// Returns the newest position among the site's own disks.
-fn newest_in_site(survey: &RestoreSurvey) -> Option<&Position> {
+fn newest_in_site(survey: &RestoreSurvey) -> Option<&ChainEndSummary> {
     let in_site = survey.disks.iter().filter(|disk| disk.is_in_site);
     in_site
         .map(SurvivingDisk::position)
@@ -145,12 +145,12 @@ fn requested_base(
     survey: &RestoreSurvey,
     flags: RestartFlags,
     candidates: &CandidateTimelines,
-    site_copy: Option<&Position>,
-) -> anyhow::Result<RequestedBase> {
+    site_copy: Option<&ChainEndSummary>,
+) -> anyhow::Result<RequestedRestartBlock> {
     let error = match candidates.choose(flags.timeline, survey) {
         Ok(chosen) => {
-            return Ok(RequestedBase {
-                timelines: chosen.best_copy.timelines,
+            return Ok(RequestedRestartBlock {
+                timeline_ancestry: chosen.best_readable_head.timelines,
                 height: flags.height,
                 last_surviving_height: chosen.last_final_height,
             });
@@ -164,15 +164,15 @@ fn requested_base(
     let Some(site_copy) = site_copy else {
         return Err(error);
     };
-    let restart = EarlierRestart::of_copy(site_copy, &survey.stores);
+    let restart = EarlierChainRestart::of_copy(site_copy, &survey.registry_stores);
     let parent = restart.map(|restart| restart.parent_timeline(&site_copy.timelines));
-    let is_parent = |name: TimelineName| parent.is_some_and(|parent| name.matches(parent));
+    let is_parent = |name: TimelineSelector| parent.is_some_and(|parent| name.matches(parent));
     if flags.height.is_none() && !flags.timeline.is_some_and(is_parent) {
         return Err(error);
     }
 
-    Ok(RequestedBase {
-        timelines: site_copy.timelines.clone(),
+    Ok(RequestedRestartBlock {
+        timeline_ancestry: site_copy.timelines.clone(),
         height: flags.height,
         last_surviving_height: Height(0),
     })
@@ -187,16 +187,16 @@ fn repeated_restart(
     survey: &RestoreSurvey,
     flags: RestartFlags,
     candidates: &CandidateTimelines,
-    latest: Option<&Position>,
-) -> anyhow::Result<Option<EarlierRestart>> {
-    if !flags.forces_restart() || flags.only_unpacks {
+    latest: Option<&ChainEndSummary>,
+) -> anyhow::Result<Option<EarlierChainRestart>> {
+    if !flags.forces_restart() || flags.only_writes_files {
         return Ok(None);
     }
 
     let site_copy = newest_in_site(survey);
     let base = requested_base(survey, flags, candidates, site_copy)?;
-    let restart_from_base = |copy: &Position| {
-        EarlierRestart::of_copy(copy, &survey.stores)
+    let restart_from_base = |copy: &ChainEndSummary| {
+        EarlierChainRestart::of_copy(copy, &survey.registry_stores)
             .filter(|restart| base.is_base_of(*restart, copy))
             .filter(|restart| !restart.is_abandoned_by(flags.timeline))
     };
@@ -213,13 +213,13 @@ fn repeated_restart(
     // if an earlier restart from the same base has produced blocks.
     for copy in [latest].into_iter().chain(site_copy) {
         if let Some(restart) = restart_from_base(copy)
-            && copy.height > restart.base_height
+            && copy.height > restart.restarted_from_height
         {
             bail!(
                 "the chain was already restarted from block {}, as timeline {}, and has reached block {}; nothing was changed. To \
                  continue the latest timeline, leave out --height and --timeline. {}",
-                restart.base_height,
-                restart.timeline,
+                restart.restarted_from_height,
+                restart.created_timeline,
                 copy.height,
                 restart.how_to_abandon()
             );
@@ -231,30 +231,30 @@ fn repeated_restart(
 /// The timelines that a plan can continue.
 struct CandidateTimelines {
     /// The timelines in the backup.
-    branches: Vec<Branch>,
+    backup_branches: Vec<Branch>,
     /// The last readable block of each of those timelines, and of each disk.
-    copies: Vec<Position>,
+    last_readable_blocks: Vec<ChainEndSummary>,
 }
 
 /// The timeline that a plan continues.
 struct ChosenTimeline {
     /// The timeline's best readable copy.
-    best_copy: Position,
-    /// The timeline's highest block that is known to have been final. It is above `best_copy` if
+    best_readable_head: ChainEndSummary,
+    /// The timeline's highest block that is known to have been final. It is above `best_readable_head` if
     /// the end of the backup is damaged.
     last_final_height: Height,
 }
 
 impl CandidateTimelines {
     /// Collects the timelines of a survey. A disowned timeline counts only if it is `named`.
-    fn of(survey: &RestoreSurvey, named: Option<TimelineName>) -> Self {
+    fn of(survey: &RestoreSurvey, named: Option<TimelineSelector>) -> Self {
         let is_named = |id: TimelineId| named.is_some_and(|name| name.matches(id));
         let all_branches = survey.backup.iter().flat_map(Backup::branches);
         let (branches, disowned): (Vec<_>, Vec<_>) =
             all_branches.partition(|branch| !branch.is_disowned || is_named(branch.id));
 
         let is_disowned =
-            |copy: &Position| disowned.iter().any(|branch| branch.id == timeline_of(copy));
+            |copy: &ChainEndSummary| disowned.iter().any(|branch| branch.id == timeline_of(copy));
         let superseded = survey.superseded_disks.iter().map(SurvivingDisk::position);
         let copies = branches
             .iter()
@@ -263,25 +263,28 @@ impl CandidateTimelines {
             .chain(superseded.filter(|copy| !is_disowned(copy)))
             .cloned()
             .collect();
-        Self { branches, copies }
+        Self {
+            backup_branches: branches,
+            last_readable_blocks: copies,
+        }
     }
 
-    fn copies_on(&self, id: TimelineId) -> impl Iterator<Item = &Position> {
-        self.copies
+    fn copies_on(&self, id: TimelineId) -> impl Iterator<Item = &ChainEndSummary> {
+        self.last_readable_blocks
             .iter()
             .filter(move |copy| timeline_of(copy) == id)
     }
 
     /// Returns the best copy of the latest timeline.
-    fn latest(&self) -> Option<&Position> {
-        let id = timeline::latest(self.copies.iter())?;
+    fn latest(&self) -> Option<&ChainEndSummary> {
+        let id = timeline::latest(self.last_readable_blocks.iter())?;
         self.copies_on(id).max_by_key(|copy| rank(copy))
     }
 
     /// Chooses the named timeline, or else the latest.
     fn choose(
         &self,
-        named: Option<TimelineName>,
+        named: Option<TimelineSelector>,
         survey: &RestoreSurvey,
     ) -> anyhow::Result<ChosenTimeline> {
         let Some(latest) = self.latest() else {
@@ -304,7 +307,7 @@ impl CandidateTimelines {
         let id = match named {
             Some(name) => {
                 let named_copies = self
-                    .copies
+                    .last_readable_blocks
                     .iter()
                     .filter(|copy| name.matches(timeline_of(copy)));
                 timeline::latest(named_copies)
@@ -314,7 +317,11 @@ impl CandidateTimelines {
             None => {
                 // The backup may have a later timeline of which no block can be read. Falling back
                 // to an earlier one would undo a restore without the operator's consent.
-                let highest_archived = self.branches.iter().map(|branch| branch.id.epoch).max();
+                let highest_archived = self
+                    .backup_branches
+                    .iter()
+                    .map(|branch| branch.id.epoch)
+                    .max();
                 if let Some(number) = highest_archived
                     && number > latest.timelines.current().epoch
                 {
@@ -328,10 +335,10 @@ impl CandidateTimelines {
             .copies_on(id)
             .max_by_key(|copy| rank(copy))
             .expect("the timeline is that of a copy");
-        let archived = self.branches.iter().filter(|branch| branch.id == id);
+        let archived = self.backup_branches.iter().filter(|branch| branch.id == id);
         Ok(ChosenTimeline {
             last_final_height: archived.fold(best.height, |last, branch| last.max(branch.end)),
-            best_copy: best.clone(),
+            best_readable_head: best.clone(),
         })
     }
 
@@ -339,15 +346,18 @@ impl CandidateTimelines {
     /// when nothing is left of that restart but its record in the registry's store.
     fn parent_of_lost_restart(
         &self,
-        name: TimelineName,
+        name: TimelineSelector,
         survey: &RestoreSurvey,
     ) -> Option<TimelineId> {
         let stored = survey.own_store()?;
-        let is_base = |copy: &&Position| {
-            EarlierRestart::of_store(stored, copy)
-                .is_some_and(|restart| restart.timeline == name.number())
+        let is_base = |copy: &&ChainEndSummary| {
+            EarlierChainRestart::of_store(stored, copy)
+                .is_some_and(|restart| restart.created_timeline == name.number())
         };
-        self.copies.iter().find(is_base).map(timeline_of)
+        self.last_readable_blocks
+            .iter()
+            .find(is_base)
+            .map(timeline_of)
     }
 
     /// Fails if two copies of one timeline contradict each other.
@@ -368,7 +378,7 @@ impl CandidateTimelines {
 
     /// Warns if another timeline has the number of the chosen one.
     fn warn_of_duplicate_number(&self, id: TimelineId) {
-        let mut timelines = self.copies.iter().map(timeline_of);
+        let mut timelines = self.last_readable_blocks.iter().map(timeline_of);
         if let Some(duplicate) = timelines.find(|other| other.epoch == id.epoch && *other != id) {
             output::note(&format!(
                 "warning: the chain was restarted twice as timeline {}. This plan continues {id}; for the other, use --timeline {duplicate}",
@@ -385,16 +395,23 @@ fn plan_new_restore(
     candidates: &CandidateTimelines,
 ) -> anyhow::Result<RestorePlan> {
     // Choose the timeline provisionally, to find the disks that have forked from its archive.
-    let id = timeline_of(&candidates.choose(flags.timeline, survey)?.best_copy);
-    let archived = candidates.branches.iter().find(|branch| branch.id == id);
+    let id = timeline_of(
+        &candidates
+            .choose(flags.timeline, survey)?
+            .best_readable_head,
+    );
+    let archived = candidates
+        .backup_branches
+        .iter()
+        .find(|branch| branch.id == id);
     let archived_end = archived.and_then(|branch| branch.newest.as_ref());
     survey.set_forked_disks_aside(archived_end, flags.height.is_some())?;
 
     // Forked disks must not decide where the timeline ends, so it is chosen again without them.
     let candidates = CandidateTimelines::of(survey, flags.timeline);
     let chosen = candidates.choose(flags.timeline, survey)?;
-    candidates.ensure_no_fork(timeline_of(&chosen.best_copy))?;
-    candidates.warn_of_duplicate_number(timeline_of(&chosen.best_copy));
+    candidates.ensure_no_fork(timeline_of(&chosen.best_readable_head))?;
+    candidates.warn_of_duplicate_number(timeline_of(&chosen.best_readable_head));
 
     // An unreadable disk may hold later blocks, which matters only if the plan would give them up.
     let procedure = choose_procedure(survey, &chosen, flags)?;
@@ -405,8 +422,8 @@ fn plan_new_restore(
             output::note(&format!("warning: left out {disk}"));
         }
     }
-    if procedure != Procedure::Restart {
-        return Ok(RestorePlan::new(procedure, chosen.best_copy));
+    if procedure != RestoreProcedure::Restart {
+        return Ok(RestorePlan::new(procedure, chosen.best_readable_head));
     }
 
     // A restart also needs a base and a new epoch.
@@ -416,24 +433,24 @@ fn plan_new_restore(
         "--height {base_height}: the last block is {}",
         chosen.last_final_height
     );
-    let mut plan = restart_from(survey, &chosen.best_copy, base_height)?;
-    check_not_restarted(survey, &plan.end, flags)?;
+    let mut plan = restart_from(survey, &chosen.best_readable_head, base_height)?;
+    check_not_restarted(survey, &plan.last_kept_block, flags)?;
 
     // A restart must not undo a change of governance, so its base is compared with the latest
     // copy. The archive to which the new site will write may have a later one than the backup.
     let destination_branches = survey.destination_archive.iter().flat_map(Backup::branches);
-    let destination_copies: Vec<Position> = destination_branches
+    let destination_copies: Vec<ChainEndSummary> = destination_branches
         .filter(|branch| !branch.is_disowned)
         .filter_map(|branch| branch.newest)
         .collect();
     let copies = candidates.latest().into_iter().chain(&destination_copies);
     let latest = copies
         .max_by_key(|copy| rank(copy))
-        .unwrap_or(&chosen.best_copy);
+        .unwrap_or(&chosen.best_readable_head);
 
-    match restart_epoch(&plan.end, latest, survey.highest_epoch()) {
+    match restart_epoch(&plan.last_kept_block, latest, survey.highest_epoch()) {
         Ok(epoch) => plan.new_epoch = Some(epoch),
-        Err(refusal) if flags.only_unpacks => plan.restart_refusal = Some(refusal),
+        Err(refusal) if flags.only_writes_files => plan.restart_refusal = Some(refusal),
         Err(refusal) => bail!(
             "{refusal}; choose a later --height from `axolotl backup list`. {SUCCESSOR_ADVICE}"
         ),
@@ -446,8 +463,8 @@ fn choose_procedure(
     survey: &mut RestoreSurvey,
     chosen: &ChosenTimeline,
     flags: RestartFlags,
-) -> anyhow::Result<Procedure> {
-    let best = &chosen.best_copy;
+) -> anyhow::Result<RestoreProcedure> {
+    let best = &chosen.best_readable_head;
     let certificate = survey.highest_certificate(best).cloned();
     plan::detect_flaws(&mut survey.disks, best, certificate.as_ref());
 
@@ -473,23 +490,25 @@ fn choose_procedure(
 
     // Only a restart gives the chain new validators. In these cases the old ones must not continue.
     let procedure = if has_outdated_registry || has_forked_validator || flags.forces_restart() {
-        Procedure::Restart
+        RestoreProcedure::Restart
     } else {
         match plan::choose(&survey.disks, best, final_height, survey.has_own_registry()) {
             // A registry that allows for Byzantine survivors may need more of them than were
             // counted here. Permitting force is harmless: it is not used if there are enough.
-            Procedure::Recovery if survey.assumes_byzantine_survivors => Procedure::ForcedRecovery,
+            RestoreProcedure::Recovery if survey.assumes_byzantine_survivors => {
+                RestoreProcedure::ForcedRecovery
+            }
             procedure => procedure,
         }
     };
 
     // Blocks that the nodes could still repair are given up only if the operator chose a block.
     let may_lose_blocks_unasked =
-        procedure.may_lose_blocks() && !flags.chooses_block() && !flags.only_unpacks;
+        procedure.may_lose_blocks() && !flags.chooses_block() && !flags.only_writes_files;
     if may_lose_blocks_unasked && let Some(disk) = plan::find_repairable_disk(&survey.disks, best) {
         bail!(
             "{} holds later blocks behind a damaged one that another node has. Run `axolotl up`, so that the nodes repair each other; or give those blocks up with --height {}",
-            disk.name,
+            disk.label_or_path,
             best.height
         );
     }
@@ -499,21 +518,21 @@ fn choose_procedure(
 /// Refuses a second restart from the block from which the site's registry has last restarted.
 fn check_not_restarted(
     survey: &RestoreSurvey,
-    base: &Position,
+    base: &ChainEndSummary,
     flags: RestartFlags,
 ) -> anyhow::Result<()> {
     let earlier = survey
         .own_store()
-        .and_then(|stored| EarlierRestart::of_store(stored, base))
-        .filter(|restart| !flags.only_unpacks && !restart.is_abandoned_by(flags.timeline));
+        .and_then(|stored| EarlierChainRestart::of_store(stored, base))
+        .filter(|restart| !flags.only_writes_files && !restart.is_abandoned_by(flags.timeline));
     let Some(restart) = earlier else {
         return Ok(());
     };
     bail!(
         "this site was already restarted from block {}, as timeline {}, and no later block was found; nothing was changed. If its \
          validators are on other machines, start them there, or pass their data with --disk. {}",
-        restart.base_height,
-        restart.timeline,
+        restart.restarted_from_height,
+        restart.created_timeline,
         restart.how_to_abandon()
     )
 }
@@ -521,7 +540,7 @@ fn check_not_restarted(
 /// Plans a restart from block `target` of the chain that ends at `best`. The caller sets the epoch.
 fn restart_from(
     survey: &mut RestoreSurvey,
-    best: &Position,
+    best: &ChainEndSummary,
     target: Height,
 ) -> anyhow::Result<RestorePlan> {
     let timelines = &best.timelines;
@@ -532,9 +551,9 @@ fn restart_from(
          choose a height from `axolotl backup list`"
     );
 
-    let restart_plan = |end: Position, state: StateSource| RestorePlan {
+    let restart_plan = |end: ChainEndSummary, state: RestartStateSource| RestorePlan {
         state_source: Some(state),
-        ..RestorePlan::new(Procedure::Restart, end)
+        ..RestorePlan::new(RestoreProcedure::Restart, end)
     };
 
     // Prefer a disk that ends at the target: it has the state already, whereas an archive's blocks
@@ -560,7 +579,7 @@ fn restart_from(
             )
         });
     if let Some(&disk) = disk_at_target {
-        let state = StateSource::Disk(disk.clone().into());
+        let state = RestartStateSource::Disk(disk.clone().into());
         return Ok(restart_plan(disk.position().clone(), state));
     }
 
@@ -575,7 +594,7 @@ fn restart_from(
     match backup.verify_span(timelines, target)? {
         Some(span) if span.end.height == target => Ok(restart_plan(
             span.end.clone(),
-            StateSource::Backup(span.into()),
+            RestartStateSource::Backup(span.into()),
         )),
         nearest => {
             let nearest_in_backup = nearest.map(|span| span.end.height);

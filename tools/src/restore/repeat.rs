@@ -7,97 +7,100 @@
 //! timeline T cannot have named it, so repeating a command never gives that consent by accident.
 
 use axolotl_archive::TimelineId;
-use axolotl_chain::Position;
-use axolotl_common::{Epoch, Height, Timeline, Timelines, membership::RecordKind};
+use axolotl_chain::ChainEndSummary;
+use axolotl_common::{Epoch, Height, Timeline, TimelineAncestry, membership::RecordKind};
 use axolotl_registry_core::stored::StoreContents;
 
-use super::timeline::TimelineName;
+use super::timeline::TimelineSelector;
 
 /// A restart that has taken place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct EarlierRestart {
+pub(super) struct EarlierChainRestart {
     /// The number of the timeline that the restart created.
-    pub(super) timeline: Epoch,
+    pub(super) created_timeline: Epoch,
     /// The block from which the restart continued.
-    pub(super) base_height: Height,
+    pub(super) restarted_from_height: Height,
 }
 
-impl EarlierRestart {
+impl EarlierChainRestart {
     /// Returns the newest restart that a copy of the chain has gone through. The registry's
     /// `stores` show which timelines started with a forced recovery instead.
-    pub(super) fn of_copy(copy: &Position, stores: &[StoreContents]) -> Option<Self> {
+    pub(super) fn of_copy(copy: &ChainEndSummary, stores: &[StoreContents]) -> Option<Self> {
         let is_forced_recovery = |epoch: &Epoch| {
-            let mut records = stores.iter().filter_map(|stored| stored.records.get(epoch));
+            let mut records = stores
+                .iter()
+                .filter_map(|stored| stored.epoch_records.get(epoch));
             records.any(|signed| signed.record.kind == RecordKind::Forced)
         };
 
         // Only a recovery adopts a block. One that adopts none is recognised by its record.
         let mut timelines = copy.timelines.0.iter();
-        let timeline = timelines
-            .rfind(|timeline| timeline.adopts.is_none() && !is_forced_recovery(&timeline.epoch))?;
+        let timeline = timelines.rfind(|timeline| {
+            timeline.adopted_block_hash.is_none() && !is_forced_recovery(&timeline.epoch)
+        })?;
         Some(Self {
-            timeline: timeline.epoch,
-            base_height: Height(timeline.first.0.saturating_sub(1)),
+            created_timeline: timeline.epoch,
+            restarted_from_height: Height(timeline.first_height.0.saturating_sub(1)),
         })
     }
 
     /// Returns the newest restart in a registry's store, if it continued from the block `base`.
     ///
     /// The store is the only trace of a restart whose validators are lost, or on other machines.
-    pub(super) fn of_store(stored: &StoreContents, base: &Position) -> Option<Self> {
-        let mut records = stored.records.values().map(|signed| &signed.record);
+    pub(super) fn of_store(stored: &StoreContents, base: &ChainEndSummary) -> Option<Self> {
+        let mut records = stored.epoch_records.values().map(|signed| &signed.record);
         let record = records.rfind(|record| record.kind == RecordKind::Restart)?;
-        let continues_from_base = record.handover.as_ref()?.base == base.hash;
+        let continues_from_base = record.handover.as_ref()?.base_block_hash == base.hash;
         continues_from_base.then_some(Self {
-            timeline: record.number,
-            base_height: record.base_height,
+            created_timeline: record.number,
+            restarted_from_height: record.base_height,
         })
     }
 
     /// Returns the timeline from which this restart branched off. `timelines` are those of a copy
     /// that has gone through the restart.
-    pub(super) fn parent_timeline(&self, timelines: &Timelines) -> TimelineId {
+    pub(super) fn parent_timeline(&self, timelines: &TimelineAncestry) -> TimelineId {
         let parent = timelines
             .0
             .iter()
-            .rfind(|earlier| earlier.epoch < self.timeline);
+            .rfind(|earlier| earlier.epoch < self.created_timeline);
         parent.copied().unwrap_or(Timeline::ORIGINAL).into()
     }
 
     /// Returns whether `--timeline` shows that the operator knows of this restart, and gives it up.
-    pub(super) fn is_abandoned_by(&self, named: Option<TimelineName>) -> bool {
-        named.is_some_and(|named| named.number() >= self.timeline)
+    pub(super) fn is_abandoned_by(&self, named: Option<TimelineSelector>) -> bool {
+        named.is_some_and(|named| named.number() >= self.created_timeline)
     }
 
     /// Returns the advice on how to restart from the same block once more.
     pub(super) fn how_to_abandon(&self) -> String {
         format!(
             "To give up the blocks of timeline {0} and restart from block {1} again, use --timeline {0} --height {1}",
-            self.timeline, self.base_height
+            self.created_timeline, self.restarted_from_height
         )
     }
 }
 
 /// The block from which a command asks to restart.
-pub(super) struct RequestedBase {
+pub(super) struct RequestedRestartBlock {
     /// The timelines that lead to the block.
-    pub(super) timelines: Timelines,
+    pub(super) timeline_ancestry: TimelineAncestry,
     /// The value of `--height`.
     pub(super) height: Option<Height>,
     /// The last surviving block on those timelines. It is the base if `--height` is absent.
     pub(super) last_surviving_height: Height,
 }
 
-impl RequestedBase {
+impl RequestedRestartBlock {
     /// Returns whether this block is the base of `restart`, which `copy` has gone through.
-    pub(super) fn is_base_of(&self, restart: EarlierRestart, copy: &Position) -> bool {
+    pub(super) fn is_base_of(&self, restart: EarlierChainRestart, copy: &ChainEndSummary) -> bool {
         let is_same_height = match self.height {
-            Some(height) => height == restart.base_height,
+            Some(height) => height == restart.restarted_from_height,
             // The first command may have had a disk with later blocks, which is gone by now.
-            None => self.last_surviving_height <= restart.base_height,
+            None => self.last_surviving_height <= restart.restarted_from_height,
         };
         is_same_height
-            && self.timelines.up_to(restart.base_height)
-                == copy.timelines.up_to(restart.base_height)
+            && self.timeline_ancestry.up_to(restart.restarted_from_height)
+                == copy.timelines.up_to(restart.restarted_from_height)
     }
 }

@@ -2,16 +2,16 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use axolotl_chain::Position;
+use axolotl_chain::ChainEndSummary;
 use axolotl_client::{output, table};
 use axolotl_common::{BlockRanges, Epoch, Hash, Height, Origin, authority::OfflineKeys};
 use serde::Serialize;
 
 use super::{
     new_site::UnapprovedRestart,
-    plan::{DiskFlaw, Procedure, SurvivingDisk},
+    plan::{DiskFlaw, RestoreProcedure, SurvivingDisk},
     planning::RestorePlan,
-    repeat::EarlierRestart,
+    repeat::EarlierChainRestart,
     sources::HistorySources,
     survey::RestoreSurvey,
 };
@@ -21,45 +21,49 @@ use crate::backup::inspect::block_time;
 #[derive(Serialize)]
 pub(super) struct RestoreReport {
     /// The surviving copies of the chain.
-    found: Vec<SurvivingCopy>,
+    #[serde(rename = "found")]
+    surviving_chain_copies: Vec<SurvivingChainCopy>,
     /// Whether the site has a registry, original or restored.
     has_registry: bool,
-    procedure: Procedure,
+    procedure: RestoreProcedure,
     /// The last block that the plan is sure to keep.
     #[serde(flatten)]
-    end: HeadSummary,
+    last_kept_block: HeadSummary,
     /// The hash of that block.
-    block_hash: Hash,
+    #[serde(rename = "block_hash")]
+    last_kept_block_hash: Hash,
     genesis_hash: Hash,
     /// For a restart: the lowest block that is restored.
-    oldest_block: Option<Height>,
+    #[serde(rename = "oldest_block")]
+    oldest_restored_height: Option<Height>,
     /// For a restart: the new epoch.
     epoch: Option<Epoch>,
     offline_keys: Option<OfflineKeys>,
     /// The files that the holders of offline keys must approve, if nothing else is missing.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    to_approve: Option<UnapprovedRestart>,
+    #[serde(rename = "to_approve", skip_serializing_if = "Option::is_none")]
+    restart_awaiting_approval: Option<UnapprovedRestart>,
     /// The flags with which the operator consents to this plan.
-    pub(super) needs: Vec<&'static str>,
+    #[serde(rename = "needs")]
+    pub(super) required_consent_flags: Vec<&'static str>,
     /// Whether the plan was carried out.
     pub(super) restored: bool,
     /// The time of the plan's last block, in Unix seconds.
     #[serde(skip)]
-    timestamp: u64,
+    last_block_unix_s: u64,
     #[serde(skip)]
     origin: Origin,
     /// The highest block for which a registry's store has a commit certificate.
     #[serde(skip)]
-    certified: Option<Height>,
+    highest_certified_height: Option<Height>,
     /// Blocks that survive below a gap, and so cannot be restored.
     #[serde(skip)]
-    stranded: BlockRanges,
+    blocks_below_gap: BlockRanges,
     /// Blocks that an archive has lost, and that no other source has.
     #[serde(skip)]
     lost_from_archive: BlockRanges,
     /// The restart of an earlier run, if this command only finishes it.
     #[serde(skip)]
-    finishes: Option<EarlierRestart>,
+    earlier_restart_to_finish: Option<EarlierChainRestart>,
 }
 
 /// The kind of a disk whose blocks contradict the archive.
@@ -69,14 +73,15 @@ const DISOWNED_KIND: &str = "disowned";
 
 /// A disk, or one timeline of a backup: a row of the table `FOUND`.
 #[derive(Serialize)]
-struct SurvivingCopy {
+struct SurvivingChainCopy {
     /// The disk's label or path, or the backup's URL.
-    source: String,
+    #[serde(rename = "source")]
+    label_or_location: String,
     /// What the copy is, such as "validator", "old copy" or "backup".
     kind: &'static str,
     /// The copy's last block.
     #[serde(flatten)]
-    end: HeadSummary,
+    last_block: HeadSummary,
 }
 
 /// The last block of a copy or of the plan.
@@ -84,25 +89,26 @@ struct SurvivingCopy {
 struct HeadSummary {
     timeline: Epoch,
     height: Height,
-    time: String,
+    #[serde(rename = "time")]
+    block_time: String,
 }
 
-impl From<&Position> for HeadSummary {
-    fn from(position: &Position) -> Self {
+impl From<&ChainEndSummary> for HeadSummary {
+    fn from(position: &ChainEndSummary) -> Self {
         Self {
             timeline: position.timelines.current().epoch,
             height: position.height,
-            time: block_time(position.timestamp),
+            block_time: block_time(position.timestamp),
         }
     }
 }
 
 /// Lists the disks and the timelines of the backups.
-fn surviving_copies(survey: &RestoreSurvey, plan: &RestorePlan) -> Vec<SurvivingCopy> {
-    let of_disk = |disk: &SurvivingDisk, kind| SurvivingCopy {
-        source: disk.name.clone(),
+fn surviving_copies(survey: &RestoreSurvey, plan: &RestorePlan) -> Vec<SurvivingChainCopy> {
+    let of_disk = |disk: &SurvivingDisk, kind| SurvivingChainCopy {
+        label_or_location: disk.label_or_path.clone(),
         kind,
-        end: disk.position().into(),
+        last_block: disk.position().into(),
     };
 
     let mut copies = Vec::new();
@@ -110,7 +116,7 @@ fn surviving_copies(survey: &RestoreSurvey, plan: &RestorePlan) -> Vec<Surviving
         let kind = match disk.flaw {
             Some(DiskFlaw::OldCopy) => "old copy",
             Some(DiskFlaw::Damaged) => "damaged",
-            None if disk.can_vote_at(&plan.end) => "validator",
+            None if disk.can_vote_at(&plan.last_kept_block) => "validator",
             None => "node",
         };
         copies.push(of_disk(disk, kind));
@@ -130,10 +136,10 @@ fn surviving_copies(survey: &RestoreSurvey, plan: &RestorePlan) -> Vec<Surviving
             } else {
                 "backup"
             };
-            copies.push(SurvivingCopy {
-                source: backup.url.to_string(),
+            copies.push(SurvivingChainCopy {
+                label_or_location: backup.url.to_string(),
                 kind,
-                end: end.into(),
+                last_block: end.into(),
             });
         }
     }
@@ -147,7 +153,7 @@ impl RestoreReport {
         history: &HistorySources,
         consent_flags: Vec<&'static str>,
     ) -> Self {
-        let is_restart = plan.procedure == Procedure::Restart;
+        let is_restart = plan.procedure == RestoreProcedure::Restart;
         let offline_keys = match &survey.backup {
             Some(backup) => backup.spec.authorities.offline_keys.clone(),
             None => survey
@@ -157,25 +163,25 @@ impl RestoreReport {
         };
 
         Self {
-            found: surviving_copies(survey, plan),
+            surviving_chain_copies: surviving_copies(survey, plan),
             has_registry: survey.registry_dir.is_some(),
             procedure: plan.procedure,
-            end: (&plan.end).into(),
-            block_hash: plan.end.hash,
-            genesis_hash: plan.end.genesis,
-            oldest_block: is_restart.then(|| history.oldest_block()),
-            stranded: history.blocks_below_gap(),
+            last_kept_block: (&plan.last_kept_block).into(),
+            last_kept_block_hash: plan.last_kept_block.hash,
+            genesis_hash: plan.last_kept_block.genesis_hash,
+            oldest_restored_height: is_restart.then(|| history.oldest_block()),
+            blocks_below_gap: history.blocks_below_gap(),
             lost_from_archive: history.lost_from_archive(),
-            finishes: plan.earlier_restart,
+            earlier_restart_to_finish: plan.earlier_restart,
             epoch: plan.new_epoch,
             offline_keys,
-            to_approve: None,
-            needs: consent_flags,
+            restart_awaiting_approval: None,
+            required_consent_flags: consent_flags,
             restored: false,
-            certified: survey
-                .highest_certificate(&plan.end)
+            highest_certified_height: survey
+                .highest_certificate(&plan.last_kept_block)
                 .map(|certificate| certificate.height),
-            timestamp: plan.end.timestamp,
+            last_block_unix_s: plan.last_kept_block.timestamp,
             origin: survey.origin(),
         }
     }
@@ -197,8 +203,8 @@ impl RestoreReport {
         error: anyhow::Error,
         is_json: bool,
     ) -> anyhow::Error {
-        self.to_approve = error.downcast_ref().cloned();
-        if is_json && self.to_approve.is_some() {
+        self.restart_awaiting_approval = error.downcast_ref().cloned();
+        if is_json && self.restart_awaiting_approval.is_some() {
             // Ignore a failure to print. A closed pipe gives exit code 0, so returning that error
             // would make the failed restore look successful.
             let _ = output::print_json(&*self);
@@ -210,14 +216,18 @@ impl RestoreReport {
     pub(super) fn restart_summary(&self) -> String {
         format!(
             "The chain continues above block {} in epoch {}. Take new backups, and wipe old disks that reappear.",
-            self.end.height,
+            self.last_kept_block.height,
             self.epoch.unwrap_or_default()
         )
     }
 
     /// Describes the blocks that the plan gives up.
     fn describe_loss(&self) -> String {
-        if self.found.iter().any(|copy| copy.kind == FORKED_KIND) {
+        if self
+            .surviving_chain_copies
+            .iter()
+            .any(|copy| copy.kind == FORKED_KIND)
+        {
             return "the branch of the forked disks and every later block, with their transactions"
                 .to_owned();
         }
@@ -227,21 +237,23 @@ impl RestoreReport {
 
         let mut loss = "every later block, with its transactions".to_owned();
         let latest = self
-            .found
+            .surviving_chain_copies
             .iter()
             .filter(|copy| copy.kind != DISOWNED_KIND)
-            .map(|copy| (copy.end.timeline, copy.end.height))
+            .map(|copy| (copy.last_block.timeline, copy.last_block.height))
             .max();
         match latest {
-            Some((timeline, height)) if timeline > self.end.timeline => {
+            Some((timeline, height)) if timeline > self.last_kept_block.timeline => {
                 loss += &format!(
                     "; timeline {timeline}, which had reached block {height}, is given up"
                 );
             }
             _ => {
-                let highest_known = latest.map(|(_, height)| height).max(self.certified);
+                let highest_known = latest
+                    .map(|(_, height)| height)
+                    .max(self.highest_certified_height);
                 if let Some(height) = highest_known
-                    && height > self.end.height
+                    && height > self.last_kept_block.height
                 {
                     loss += &format!("; the chain had reached block {height}");
                 }
@@ -252,7 +264,7 @@ impl RestoreReport {
 
     /// Describes which old blocks a restart lacks. Returns `None` if its history is complete.
     fn describe_incomplete_history(&self) -> Option<String> {
-        let oldest = self.oldest_block?;
+        let oldest = self.oldest_restored_height?;
         if self.origin.is_history_complete(oldest) {
             return None;
         }
@@ -261,10 +273,10 @@ impl RestoreReport {
         if !self.lost_from_archive.is_empty() {
             history += &format!(". The archive has lost {}", self.lost_from_archive);
         }
-        if !self.stranded.is_empty() {
+        if !self.blocks_below_gap.is_empty() {
             history += &format!(
                 ". Keep the disks and backups: they have {}, which can return only with all blocks above",
-                self.stranded
+                self.blocks_below_gap
             );
         }
         Some(history)
@@ -272,17 +284,21 @@ impl RestoreReport {
 
     /// Renders the table of surviving copies, followed by the plan.
     pub(super) fn text(&self) -> String {
-        let cells = |SurvivingCopy { source, kind, end }: &SurvivingCopy| {
+        let cells = |SurvivingChainCopy {
+                         label_or_location: source,
+                         kind,
+                         last_block: end,
+                     }: &SurvivingChainCopy| {
             [
                 source.clone(),
                 (*kind).to_owned(),
                 end.timeline.to_string(),
                 end.height.to_string(),
-                end.time.clone(),
+                end.block_time.clone(),
             ]
             .map(table::plain)
         };
-        let rows: Vec<_> = self.found.iter().map(cells).collect();
+        let rows: Vec<_> = self.surviving_chain_copies.iter().map(cells).collect();
         let headings = ["FOUND", "KIND", "TIMELINE", "HEIGHT", "TIME"];
 
         let plan_lines = self.plan_lines();
@@ -301,23 +317,23 @@ impl RestoreReport {
             "not found"
         };
         let steps = match self.procedure {
-            Procedure::Start => "start the registry and the surviving validators",
-            Procedure::TakeOver => {
+            RestoreProcedure::Start => "start the registry and the surviving validators",
+            RestoreProcedure::TakeOver => {
                 "restore the registry, which takes over the surviving validators"
             }
-            Procedure::Recovery => {
+            RestoreProcedure::Recovery => {
                 "start the survivors; the registry recovers the quorum with new validators"
             }
-            Procedure::ForcedRecovery => "force a recovery from the surviving validators",
-            Procedure::Restart => "restart the chain with new validators",
+            RestoreProcedure::ForcedRecovery => "force a recovery from the surviving validators",
+            RestoreProcedure::Restart => "restart the chain with new validators",
         };
 
         let now_secs = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-        let age = Duration::from_secs(now_secs.saturating_sub(self.timestamp));
+        let age = Duration::from_secs(now_secs.saturating_sub(self.last_block_unix_s));
         let last_block = format!(
             "{} at {} ({} ago)",
-            self.end.height,
-            self.end.time,
+            self.last_kept_block.height,
+            self.last_kept_block.block_time,
             humantime::format_duration(age)
         );
 
@@ -330,10 +346,10 @@ impl RestoreReport {
         if let Some(history) = self.describe_incomplete_history() {
             lines.push(("History", history));
         }
-        if let Some(restart) = self.finishes {
+        if let Some(restart) = self.earlier_restart_to_finish {
             let text = format!(
                 "the chain was already restarted from block {}, so this command only finishes that. {}",
-                restart.base_height,
+                restart.restarted_from_height,
                 restart.how_to_abandon()
             );
             lines.push(("Repeated", text));
@@ -341,8 +357,8 @@ impl RestoreReport {
         if let Some(epoch) = self.epoch {
             lines.push(("New epoch", epoch.to_string()));
         }
-        if !self.needs.is_empty() {
-            lines.push(("Needs", self.needs.join(" ")));
+        if !self.required_consent_flags.is_empty() {
+            lines.push(("Needs", self.required_consent_flags.join(" ")));
         }
         lines
     }

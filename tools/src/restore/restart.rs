@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_chain::Position;
+use axolotl_chain::ChainEndSummary;
 use axolotl_client::output;
 use axolotl_common::{Appointment, BlockRanges, Height, PublicKey};
 use axolotl_files::{At, copy_text, create_private_dir, write_atomic};
@@ -18,8 +18,8 @@ use axolotl_settings::Role;
 
 use super::{
     chain::ChainInputs,
-    history::{DeferredHistory, ReadableSources},
-    new_site::{NewSite, RestartSigner},
+    history::{DeferredHistory, ReadableHistorySources},
+    new_site::{NewSite, RestartRecordSigner},
     pipeline::PlannedRestore,
     settings,
 };
@@ -36,7 +36,7 @@ use crate::{
 const ADMIN_TOKEN_FILE: &str = "admin_token";
 
 /// Fails if the chain has owners. Each owner starts its own validators, so this command cannot.
-pub(super) fn check_has_no_owners(end: &Position) -> anyhow::Result<()> {
+pub(super) fn check_has_no_owners(end: &ChainEndSummary) -> anyhow::Result<()> {
     ensure!(
         end.ownership.is_none(),
         "the owners of this chain start their own validators, and approve a restart; write its files with --unpack DIR, and \
@@ -48,7 +48,7 @@ pub(super) fn check_has_no_owners(end: &Position) -> anyhow::Result<()> {
 /// Checks, before anything is stopped, that the chain can be restarted here and runs nowhere.
 pub(super) async fn check(restore: &PlannedRestore<'_>) -> anyhow::Result<()> {
     let survey = &restore.survey;
-    check_has_no_owners(&restore.plan.end)?;
+    check_has_no_owners(&restore.plan.last_kept_block)?;
 
     let running_validator = survey
         .disks
@@ -58,7 +58,7 @@ pub(super) async fn check(restore: &PlannedRestore<'_>) -> anyhow::Result<()> {
     if let Some(disk) = running_validator {
         anyhow::bail!(
             "the validator {} still runs, and a restart would fork its chain; stop it first (`axolotl down`)",
-            disk.name
+            disk.label_or_path
         );
     }
 
@@ -66,7 +66,7 @@ pub(super) async fn check(restore: &PlannedRestore<'_>) -> anyhow::Result<()> {
     find_signer(restore).await?;
 
     // Only a registry's store has the addresses of the old nodes.
-    if survey.stores.is_empty() {
+    if survey.registry_stores.is_empty() {
         old_site::warn_if_unnamed(&restore.args.old_node);
     }
     restore.ensure_chain_runs_nowhere_else().await
@@ -113,7 +113,8 @@ fn appointment_of(
         })
     };
     let is_current = |appointment: &Appointment| {
-        appointment.key == key && appointment.generation >= restore.plan.end.generation
+        appointment.key == key
+            && appointment.generation >= restore.plan.last_kept_block.authority_generation
     };
 
     let in_registry = read_from(survey.registry_dir.as_deref())?;
@@ -141,7 +142,9 @@ fn appointment_of(
 }
 
 /// Returns the key that signs the restart, checked against the backup's genesis.
-pub(super) async fn find_signer(restore: &PlannedRestore<'_>) -> anyhow::Result<RestartSigner> {
+pub(super) async fn find_signer(
+    restore: &PlannedRestore<'_>,
+) -> anyhow::Result<RestartRecordSigner> {
     let key = authority_key(restore).await?;
     let appointment = match &restore.args.appointment {
         Some(file) => Some(read_json(file)?),
@@ -150,13 +153,13 @@ pub(super) async fn find_signer(restore: &PlannedRestore<'_>) -> anyhow::Result<
 
     let generation = Appointment::generation_of(appointment.as_ref());
     ensure!(
-        generation >= restore.plan.end.generation,
+        generation >= restore.plan.last_kept_block.authority_generation,
         "this authority key was replaced; name its successor with --authority-key and --appointment"
     );
     if let Some(backup) = &restore.survey.backup {
         check_authority(&backup.spec, None, key.public(), appointment.as_ref())?;
     }
-    Ok(RestartSigner { key, appointment })
+    Ok(RestartRecordSigner { key, appointment })
 }
 
 /// Stages the new validators and their registry, and returns the history that they start without.
@@ -165,7 +168,7 @@ pub(super) async fn stage(
     restore: &PlannedRestore<'_>,
     staging: &Staging,
 ) -> anyhow::Result<DeferredHistory> {
-    let end = &restore.plan.end;
+    let end = &restore.plan.last_kept_block;
     let inputs = ChainInputs::of(restore)?;
     let signer = find_signer(restore).await?;
     check_authority(
@@ -175,13 +178,13 @@ pub(super) async fn stage(
         signer.appointment.as_ref(),
     )?;
 
-    let sources = ReadableSources::of_restart(restore, inputs.state_disk.as_deref())?;
+    let sources = ReadableHistorySources::of_restart(restore, inputs.state_source_dir.as_deref())?;
     let deferred = DeferredHistory::of_restart(restore, &sources);
 
     // If an earlier run has signed the record, the staged validators have the chain already.
     let chain = restore.work_dir.join("chain");
     if !staging.record().exists() {
-        let above_deferred = deferred.promised_blocks.last().map(Height::next);
+        let above_deferred = deferred.blocks_to_deliver_later.last().map(Height::next);
         let oldest = above_deferred.unwrap_or(restore.history_sources.oldest_block());
         inputs.assemble(restore, &chain, &sources, oldest)?;
     }
@@ -193,10 +196,10 @@ pub(super) async fn stage(
         genesis_file: &inputs.genesis_file,
         genesis_head: &inputs.genesis_head,
         chain_directory: &chain,
-        base_hash: end.hash,
+        last_block_hash: end.hash,
         requested_validators: restore.target.validator_count(restore.args),
         default_validators: end.validators.len().min(restore.site.max_validators()),
-        epoch: restore.plan.new_epoch.map(|epoch| epoch.0),
+        new_epoch: restore.plan.new_epoch.map(|epoch| epoch.0),
         signer: &signer,
     };
     let signed = site.build(restore.ensure_chain_runs_nowhere_else()).await?;
@@ -213,7 +216,7 @@ pub(super) async fn stage(
         // setting may have overridden that request since.
         let was_target_reached = old_store
             .validator_target
-            .is_some_and(|scaled| scaled.target == end.validators.len());
+            .is_some_and(|scaled| scaled.requested_validators == end.validators.len());
         let keeps_target = was_target_reached && restore.args.nodes.is_none();
         carry_over(&staging.registry(), old_store, keeps_target)?;
     }
@@ -234,7 +237,7 @@ fn accepted_loss(restore: &PlannedRestore<'_>) -> BlockRanges {
         |height: Height| BlockRanges::of(survey.origin().first_block(), Height(height.0 - 1));
 
     let accepted_before = survey
-        .store_to_keep(&restore.plan.end)
+        .store_to_keep(&restore.plan.last_kept_block)
         .map(|stored| stored.accepted_loss.blocks.clone())
         .unwrap_or_default();
     let still_lost =
@@ -259,7 +262,7 @@ pub(super) fn unpack(restore: &PlannedRestore<'_>, directory: &Path) -> anyhow::
     let files = restore.work_dir.join("unpacked");
     create_private_dir(&files)?;
 
-    let sources = ReadableSources::of_restart(restore, inputs.state_disk.as_deref())?;
+    let sources = ReadableHistorySources::of_restart(restore, inputs.state_source_dir.as_deref())?;
     let oldest = restore.history_sources.oldest_block();
     let chain = inputs.assemble(restore, &restore.work_dir.join("chain"), &sources, oldest)?;
 
@@ -282,7 +285,7 @@ pub(super) fn unpack(restore: &PlannedRestore<'_>, directory: &Path) -> anyhow::
     }
 
     if let Some(backup) = restore.survey.registry_backup() {
-        write_atomic(&files.join(REGISTRY), &backup.encrypted)?;
+        write_atomic(&files.join(REGISTRY), &backup.encrypted_file)?;
         if let Some(saved) = &backup.contents.settings {
             settings::write(saved, &files.join("settings"))?;
         }

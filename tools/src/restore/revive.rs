@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     pipeline::PlannedRestore,
-    plan::{Procedure, survivors},
+    plan::{RestoreProcedure, survivors},
     site,
 };
 use crate::{
@@ -59,7 +59,12 @@ pub(super) async fn check_registry(restore: &PlannedRestore<'_>) -> anyhow::Resu
             .appointment
             .as_ref()
             .map_or(0, |known| known.generation);
-        let generation = restore.plan.end.generation.max(saved_generation) + 1;
+        let generation = restore
+            .plan
+            .last_kept_block
+            .authority_generation
+            .max(saved_generation)
+            + 1;
         ensure!(
             restore.args.appointment.is_some(),
             "a takeover needs an appointment by the offline keys. Their holders each run:\n  axolotl authority appoint {key} \
@@ -69,7 +74,7 @@ pub(super) async fn check_registry(restore: &PlannedRestore<'_>) -> anyhow::Resu
     if let (Some(file), Some(key)) = (&restore.args.appointment, saved.store.authority) {
         check_authority(
             &backup.spec,
-            restore.plan.end.ownership.as_ref(),
+            restore.plan.last_kept_block.ownership.as_ref(),
             key,
             Some(&read_json(file)?),
         )
@@ -85,7 +90,9 @@ pub(super) async fn check_registry(restore: &PlannedRestore<'_>) -> anyhow::Resu
     probe_authority_command(&restore.startup).await?;
 
     for url in &restore.args.old_node {
-        if let Some(sign) = old_site::sign_of_life(restore.plan.end.genesis, url, true).await? {
+        if let Some(sign) =
+            old_site::sign_of_life(restore.plan.last_kept_block.genesis_hash, url, true).await?
+        {
             bail!("the old site is not off: {sign}");
         }
     }
@@ -157,9 +164,9 @@ pub(super) fn stage_registry(
 /// for this decision before it continues the chain.
 pub(super) struct RecoveryDecision {
     /// `true` for a forced recovery, and `false` for a takeover.
-    accepts_loss: bool,
+    accepts_block_loss: bool,
     /// The offline keys' approvals of a forced recovery.
-    approvals: Vec<Approval>,
+    offline_key_approvals: Vec<Approval>,
     /// Peer ids of the validators that must take part, with the heights of their disks.
     survivors: Vec<(String, Height)>,
 }
@@ -171,7 +178,7 @@ impl RecoveryDecision {
             Some(file) => read_json(file)?,
             None => Vec::new(),
         };
-        let survivors = survivors(&restore.survey.disks, &restore.plan.end)
+        let survivors = survivors(&restore.survey.disks, &restore.plan.last_kept_block)
             .into_iter()
             .map(|disk| {
                 let peer_id = disk.state.identity.public_key.peer_id();
@@ -180,10 +187,13 @@ impl RecoveryDecision {
             .collect();
 
         let procedure = restore.plan.procedure;
-        let needs_decision = matches!(procedure, Procedure::TakeOver | Procedure::ForcedRecovery);
+        let needs_decision = matches!(
+            procedure,
+            RestoreProcedure::TakeOver | RestoreProcedure::ForcedRecovery
+        );
         Ok(needs_decision.then_some(Self {
-            accepts_loss: procedure == Procedure::ForcedRecovery,
-            approvals,
+            accepts_block_loss: procedure == RestoreProcedure::ForcedRecovery,
+            offline_key_approvals: approvals,
             survivors,
         }))
     }
@@ -198,12 +208,12 @@ impl RecoveryDecision {
                 .any(|node| node.peer_id == *peer_id && node.height >= *height)
         };
 
-        let is_ready = if self.accepts_loss {
+        let is_ready = if self.accepts_block_loss {
             // Wait for every survivor. A recovery without the one that has the highest block would
             // lose more blocks than the plan says.
             recovery.is_some_and(|recovery| {
                 recovery.phase == RecoveryPhase::Waiting
-                    && recovery.survivors >= self.survivors.len()
+                    && recovery.survivor_count >= self.survivors.len()
                     && self.survivors.iter().all(has_reported)
             })
         } else {
@@ -211,9 +221,9 @@ impl RecoveryDecision {
         };
         is_ready.then(|| RecoverRequest {
             epoch: recovery.map_or(status.epoch, |recovery| recovery.epoch),
-            accept_data_loss: self.accepts_loss,
-            take_over: !self.accepts_loss,
-            approvals: self.approvals.clone(),
+            accept_data_loss: self.accepts_block_loss,
+            take_over: !self.accepts_block_loss,
+            approvals: self.offline_key_approvals.clone(),
         })
     }
 

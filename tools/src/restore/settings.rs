@@ -149,10 +149,10 @@ pub(super) fn apply(
     }
 
     ensure!(
-        draft.missing_files.is_empty(),
+        draft.settings_missing_files.is_empty(),
         Usage(format!(
             "the backup could not read these files of the chain:\n  {}\nSet each to a file, as a variable or with --config, and repeat this command",
-            draft.missing_files.join("\n  ")
+            draft.settings_missing_files.join("\n  ")
         ))
     );
     if !uses_backup {
@@ -217,7 +217,7 @@ pub(super) fn write(saved: &SavedSettings, directory: &Path) -> anyhow::Result<(
         }
     }
 
-    for missing in &draft.missing_files {
+    for missing in &draft.settings_missing_files {
         output::note(&format!(
             "warning: the backup could not read {missing}; supply the file that {FILE} names for it"
         ));
@@ -364,9 +364,9 @@ struct SettingsDraft {
     /// Values by table and name. The table is a role's, or `None` for the top level of the file.
     entries: BTreeMap<(Option<Role>, String), String>,
     /// Contents by file name.
-    files: BTreeMap<String, Zeroizing<Vec<u8>>>,
+    companion_file_contents: BTreeMap<String, Zeroizing<Vec<u8>>>,
     /// The settings whose files the backup lacks, one line each.
-    missing_files: Vec<String>,
+    settings_missing_files: Vec<String>,
 }
 
 impl SettingsDraft {
@@ -392,9 +392,10 @@ impl SettingsDraft {
             .unwrap_or(setting);
         let name = format!("{}.{}", last_sharer.role, key_of(&last_sharer.name));
         if let Some(content) = saved.content(setting) {
-            self.files.insert(name.clone(), Zeroizing::new(content));
+            self.companion_file_contents
+                .insert(name.clone(), Zeroizing::new(content));
         } else {
-            self.missing_files.push(format!(
+            self.settings_missing_files.push(format!(
                 "[{}] {}={}",
                 setting.role, setting.name, setting.value
             ));
@@ -405,7 +406,7 @@ impl SettingsDraft {
     /// Writes the files, and then the settings file that names them.
     fn write(&self, directory: &Path) -> anyhow::Result<()> {
         create_private_dir(directory)?;
-        for (name, content) in &self.files {
+        for (name, content) in &self.companion_file_contents {
             write_atomic(&directory.join(name), content)?;
         }
 

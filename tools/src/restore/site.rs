@@ -18,12 +18,12 @@ use crate::{
 };
 
 /// A site, locked against other starts and stops.
-pub(super) enum Site {
+pub(super) enum LockedSite {
     Processes { home: Home, _lock: Option<Lock> },
     Docker(Volumes),
 }
 
-impl Site {
+impl LockedSite {
     /// Opens and locks the site. With `is_read_only`, a home is opened even if its lock is taken.
     pub(super) fn open(
         startup: &Startup,

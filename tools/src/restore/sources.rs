@@ -9,9 +9,11 @@ use std::{
     sync::Arc,
 };
 
-use axolotl_chain::Position;
+use axolotl_chain::ChainEndSummary;
 use axolotl_client::output;
-use axolotl_common::{BlockRanges, Copies, Height, Timelines, copies::shared_blocks, error_chain};
+use axolotl_common::{
+    BlockCopies, BlockRanges, Height, TimelineAncestry, copies::shared_blocks, error_chain,
+};
 use axolotl_ledger::ChainSpec;
 
 use super::{
@@ -24,7 +26,7 @@ use crate::{backup::single::Single, snapshot::genesis_of};
 
 /// Where a source is read.
 #[derive(Clone)]
-pub(super) enum SourceLocation {
+pub(super) enum HistorySourceLocation {
     /// The data of one of the site's nodes.
     SiteDisk { label: String },
     /// A data directory outside the site.
@@ -37,14 +39,14 @@ pub(super) enum SourceLocation {
     DestinationArchive,
 }
 
-impl SourceLocation {
+impl HistorySourceLocation {
     fn of_disk(disk: &SurvivingDisk) -> Self {
         if disk.is_in_site {
             Self::SiteDisk {
-                label: disk.name.clone(),
+                label: disk.label_or_path.clone(),
             }
         } else {
-            Self::Directory(PathBuf::from(&disk.name))
+            Self::Directory(PathBuf::from(&disk.label_or_path))
         }
     }
 }
@@ -52,7 +54,7 @@ impl SourceLocation {
 /// A disk or backup with blocks of the planned chain.
 #[derive(Clone)]
 pub(super) struct HistorySource {
-    pub(super) location: SourceLocation,
+    pub(super) location: HistorySourceLocation,
     pub(super) blocks: BlockRanges,
     /// Whether the more trusted sources have all of its blocks. It is still useful if one of those
     /// turns out to be damaged.
@@ -66,7 +68,7 @@ pub(super) struct HistorySources {
     /// Blocks that an archive should have, but whose packs are gone.
     blocks_of_lost_packs: BlockRanges,
     /// The timelines that lead to the plan's last block.
-    timelines: Timelines,
+    timelines: TimelineAncestry,
     /// The chain's first block.
     first_height: Height,
     /// The plan's last block.
@@ -79,9 +81,9 @@ impl HistorySources {
         let mut history = Self {
             sources: Vec::new(),
             blocks_of_lost_packs: BlockRanges::default(),
-            timelines: plan.end.timelines.clone(),
+            timelines: plan.last_kept_block.timelines.clone(),
             first_height: survey.origin().first_block(),
-            last_height: plan.end.height,
+            last_height: plan.last_kept_block.height,
         };
 
         // The disk with the restart's state comes first. Backups come before the other disks,
@@ -91,13 +93,13 @@ impl HistorySources {
             history.add_disk(disk);
         }
         if let Some(backup) = &survey.backup {
-            history.add_backup(backup, SourceLocation::SourceArchive);
+            history.add_backup(backup, HistorySourceLocation::SourceArchive);
         }
         if let Some(archive) = &survey.destination_archive {
-            history.add_backup(archive, SourceLocation::DestinationArchive);
+            history.add_backup(archive, HistorySourceLocation::DestinationArchive);
         }
         for disk in survey.disks.iter().chain(&survey.superseded_disks) {
-            if state_disk.is_none_or(|state_disk| state_disk.name != disk.name) {
+            if state_disk.is_none_or(|state_disk| state_disk.label_or_path != disk.label_or_path) {
                 history.add_disk(disk);
             }
         }
@@ -113,13 +115,13 @@ impl HistorySources {
         // blocks that no other source has. That is safe: nodes refuse a block of the wrong branch.
         for disk in &survey.forked_disks {
             let missing = history.copies().missing(&history.shared_with_disk(disk));
-            history.add(SourceLocation::of_disk(disk), &missing);
+            history.add(HistorySourceLocation::of_disk(disk), &missing);
         }
         history
     }
 
     /// Returns which blocks each source holds.
-    fn copies(&self) -> Copies<&SourceLocation> {
+    fn copies(&self) -> BlockCopies<&HistorySourceLocation> {
         let sources = self.sources.iter();
         sources
             .map(|source| (&source.location, source.blocks.clone()))
@@ -127,7 +129,7 @@ impl HistorySources {
     }
 
     /// Adds a source, unless none of its blocks is in the range of the planned chain.
-    fn add(&mut self, location: SourceLocation, blocks: &BlockRanges) {
+    fn add(&mut self, location: HistorySourceLocation, blocks: &BlockRanges) {
         let blocks = blocks.intersection(&BlockRanges::of(self.first_height, self.last_height));
         if blocks.is_empty() {
             return;
@@ -141,7 +143,7 @@ impl HistorySources {
     }
 
     /// Returns the planned chain's blocks in a copy that holds `oldest` up to `position`.
-    fn shared_with(&self, oldest: Height, position: &Position) -> BlockRanges {
+    fn shared_with(&self, oldest: Height, position: &ChainEndSummary) -> BlockRanges {
         let held = BlockRanges::of(oldest, position.height);
         shared_blocks(&self.timelines, &position.timelines, &held)
     }
@@ -151,13 +153,18 @@ impl HistorySources {
     }
 
     fn add_disk(&mut self, disk: &SurvivingDisk) {
-        self.add(SourceLocation::of_disk(disk), &self.shared_with_disk(disk));
+        self.add(
+            HistorySourceLocation::of_disk(disk),
+            &self.shared_with_disk(disk),
+        );
     }
 
     /// Adds a backup. `archive_location` applies unless the backup is a snapshot file.
-    fn add_backup(&mut self, backup: &Backup, archive_location: SourceLocation) {
+    fn add_backup(&mut self, backup: &Backup, archive_location: HistorySourceLocation) {
         let location = match backup.snapshot() {
-            Some(path) => SourceLocation::Snapshot(path.to_owned(), Arc::clone(&backup.spec)),
+            Some(path) => {
+                HistorySourceLocation::Snapshot(path.to_owned(), Arc::clone(&backup.spec))
+            }
             None => archive_location,
         };
         self.add(location, &backup.history(&self.timelines).holds());
@@ -197,7 +204,10 @@ impl HistorySources {
                 self.shared_with(holdings.oldest_block, &holdings.position)
             }
         };
-        self.add(SourceLocation::Snapshot(path.to_owned(), spec), &blocks);
+        self.add(
+            HistorySourceLocation::Snapshot(path.to_owned(), spec),
+            &blocks,
+        );
         Ok(())
     }
 

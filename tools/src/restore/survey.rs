@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
-use axolotl_chain::Position;
+use axolotl_chain::ChainEndSummary;
 use axolotl_client::output;
 use axolotl_common::{CommitCertificate, Epoch, FrontierGap, Hash, Origin, error_chain};
 use axolotl_registry::store::{self, Store};
@@ -19,7 +19,7 @@ use super::{
     RestoreArgs,
     backup::{Backup, RegistryBackup},
     plan::SurvivingDisk,
-    site::{self, Site},
+    site::{self, LockedSite},
 };
 use crate::{
     backup::single::GENESIS,
@@ -51,7 +51,7 @@ pub(super) struct RestoreSurvey {
     /// Data directory of the site's registry, if its store has a genesis.
     pub(super) registry_dir: Option<PathBuf>,
     /// The store of the site's registry and then that of the backup, as far as they exist.
-    pub(super) stores: Vec<StoreContents>,
+    pub(super) registry_stores: Vec<StoreContents>,
     /// Whether `RECOVERY_TRUST` is `byzantine`.
     pub(super) assumes_byzantine_survivors: bool,
 }
@@ -89,7 +89,7 @@ async fn inspect_outside_disk(path: &Path, startup: &Startup) -> anyhow::Result<
     };
 
     Ok(SurvivingDisk {
-        name: path.display().to_string(),
+        label_or_path: path.display().to_string(),
         is_in_site: false,
         flaw: None,
         state: disk::inspect(&path, &node_password(startup)).await?,
@@ -120,7 +120,7 @@ impl RestoreSurvey {
     /// Inspects the site's registry and disks, the backup, and the disks of `--disk`. Fails if they
     /// belong to different chains.
     pub(super) async fn take(
-        site: &Site,
+        site: &LockedSite,
         registry_dir: Option<PathBuf>,
         backup: Option<Backup>,
         (args, startup): (&RestoreArgs, &Startup),
@@ -138,14 +138,14 @@ impl RestoreSurvey {
         if let Some(directory) = registry_dir {
             let stored = read_site_store(&directory, startup, sources, work_dir).await?;
             if stored.genesis.is_some() {
-                survey.stores.push(stored);
+                survey.registry_stores.push(stored);
                 survey.registry_dir = Some(directory);
             }
         }
         if let Some(backup) = backup {
             if let Some(saved) = &backup.registry {
                 let stored = load_copy(&saved.contents.store, &work_dir.join("saved-store"))?;
-                survey.stores.push(stored);
+                survey.registry_stores.push(stored);
             }
             survey.destination_archive = backup.open_destination_archive(args, startup, sources);
             survey.other_snapshots = backup.earlier_snapshots();
@@ -157,7 +157,7 @@ impl RestoreSurvey {
         for (name, state) in site.disks(startup).await? {
             match state {
                 Ok(state) => survey.disks.push(SurvivingDisk {
-                    name,
+                    label_or_path: name,
                     is_in_site: true,
                     flaw: None,
                     state,
@@ -203,7 +203,7 @@ impl RestoreSurvey {
             .collect();
         surveyed_paths.extend(self.other_snapshots.iter().cloned());
         for disk in self.disks.iter().filter(|disk| !disk.is_in_site) {
-            surveyed_paths.push(std::path::absolute(&disk.name)?);
+            surveyed_paths.push(std::path::absolute(&disk.label_or_path)?);
         }
 
         for path in paths {
@@ -218,7 +218,8 @@ impl RestoreSurvey {
             }
             match inspect_outside_disk(&path, startup).await {
                 // The home may have held another chain before.
-                Ok(disk) if genesis.is_some_and(|genesis| genesis != disk.position().genesis) => {}
+                Ok(disk)
+                    if genesis.is_some_and(|genesis| genesis != disk.position().genesis_hash) => {}
                 Ok(disk) => self.superseded_disks.push(disk),
                 Err(error) => {
                     let cause = error_chain(error.as_ref());
@@ -234,10 +235,10 @@ impl RestoreSurvey {
         let mut chains: Vec<_> = self
             .backup
             .iter()
-            .map(|backup| ("the backup", backup.spec.chain.genesis))
+            .map(|backup| ("the backup", backup.spec.chain.genesis_hash))
             .collect();
         for genesis in self
-            .stores
+            .registry_stores
             .iter()
             .filter_map(|stored| stored.genesis.as_ref())
         {
@@ -246,7 +247,7 @@ impl RestoreSurvey {
         chains.extend(
             self.disks
                 .iter()
-                .map(|disk| (disk.name.as_str(), disk.position().genesis)),
+                .map(|disk| (disk.label_or_path.as_str(), disk.position().genesis_hash)),
         );
 
         if let Some((name, genesis)) = chains.iter().find(|(_, genesis)| *genesis != chains[0].1) {
@@ -281,8 +282,8 @@ impl RestoreSurvey {
 
     /// Returns the highest epoch in any store, disk or backup, on any timeline.
     pub(super) fn highest_epoch(&self) -> Epoch {
-        let stores = self.stores.iter();
-        let of_stores = stores.flat_map(|stored| stored.records.keys().copied());
+        let stores = self.registry_stores.iter();
+        let of_stores = stores.flat_map(|stored| stored.epoch_records.keys().copied());
         let of_disks = self.all_disks().map(|disk| disk.position().epoch);
         let of_backups = self.backups().map(Backup::highest_epoch);
         let epochs = of_stores.chain(of_disks).chain(of_backups);
@@ -301,11 +302,11 @@ impl RestoreSurvey {
     }
 
     /// Returns the highest certificate that a store holds for the timeline of `end`.
-    pub(super) fn highest_certificate(&self, end: &Position) -> Option<&CommitCertificate> {
-        self.stores
+    pub(super) fn highest_certificate(&self, end: &ChainEndSummary) -> Option<&CommitCertificate> {
+        self.registry_stores
             .iter()
             .filter_map(|stored| stored.highest_certificate.as_ref())
-            .filter(|certified| certified.timeline == end.timelines.current().epoch)
+            .filter(|certified| certified.timeline_first_epoch == end.timelines.current().epoch)
             .map(|certified| &certified.certificate)
             .max_by_key(|certificate| (certificate.epoch, certificate.height))
     }
@@ -316,16 +317,18 @@ impl RestoreSurvey {
 
     /// Returns the store of the site's registry.
     pub(super) fn own_store(&self) -> Option<&StoreContents> {
-        self.stores.first().filter(|_| self.registry_dir.is_some())
+        self.registry_stores
+            .first()
+            .filter(|_| self.registry_dir.is_some())
     }
 
     /// Returns the store whose tokens, barred keys and node counts a restart from `end` keeps.
-    pub(super) fn store_to_keep(&self, end: &Position) -> Option<&StoreContents> {
+    pub(super) fn store_to_keep(&self, end: &ChainEndSummary) -> Option<&StoreContents> {
         // The site's store may predate an earlier restore. The backup's store is then newer.
         let timeline = end.timelines.current().epoch;
-        let mut stores = self.stores.iter();
+        let mut stores = self.registry_stores.iter();
         let current = stores.find(|stored| knows_timeline(stored, timeline));
-        current.or(self.stores.first())
+        current.or(self.registry_stores.first())
     }
 
     /// Returns whether the site has the registry that the nodes obey, as opposed to none or to a
@@ -342,7 +345,7 @@ impl RestoreSurvey {
     /// branch takes `--height`, unless an earlier restore has already given that branch up.
     pub(super) fn set_forked_disks_aside(
         &mut self,
-        archived_end: Option<&Position>,
+        archived_end: Option<&ChainEndSummary>,
         has_chosen_height: bool,
     ) -> anyhow::Result<()> {
         let Some(archive) = self.backup.as_ref().filter(|backup| backup.is_archive()) else {
@@ -383,7 +386,7 @@ impl RestoreSurvey {
                 bail!(
                     "the chain has forked, and {} has the longer branch. To give it up and continue the archive's, add --height {}. To keep it, see \
                      \"The chain has forked\" in docs/disasters.md",
-                    disk.name,
+                    disk.label_or_path,
                     end.height
                 );
             }
@@ -413,5 +416,5 @@ impl RestoreSurvey {
 /// Returns whether a registry's store has reached a timeline. A store that predates the restore
 /// which started the timeline cannot learn who its validators are.
 pub(super) fn knows_timeline(stored: &StoreContents, timeline: Epoch) -> bool {
-    stored.epoch.in_force >= timeline || stored.records.contains_key(&timeline)
+    stored.epoch.in_force >= timeline || stored.epoch_records.contains_key(&timeline)
 }

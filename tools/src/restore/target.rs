@@ -14,7 +14,7 @@ use axolotl_files::At;
 use axolotl_settings::Sources;
 use tempfile::TempDir;
 
-use super::{RestoreArgs, claims::MountedClaims, site::Site};
+use super::{RestoreArgs, claims::MountedVolumeClaims, site::LockedSite};
 use crate::{
     local::{
         Environment,
@@ -30,14 +30,14 @@ pub(super) enum RestoreTarget {
     /// `restore`: a home or Docker's volumes, with whatever survives there. The saved settings are
     /// restored, and the command starts the chain.
     Site,
-    /// `restore --no-start`: like `Site`, but always a restart, and nothing is started. The
+    /// `restore --no-start`: like `LockedSite`, but always a restart, and nothing is started. The
     /// operator moves the new data directories to other machines.
     StoppedSite,
     /// `up --from-snapshot`: an empty home, which is started with the caller's settings alone.
     EmptyHome(Box<Startup>),
     /// `restore --claims`: the volumes that the Helm chart or the playbooks provide. The caller's
     /// settings must protect the chain as the saved ones did.
-    Claims(MountedClaims),
+    Claims(MountedVolumeClaims),
     /// `restore --unpack`: a new directory, which gets files and no validators.
     UnpackDirectory(PathBuf),
 }
@@ -82,7 +82,7 @@ impl RestoreTarget {
         startup: &Startup,
         staging: &Staging,
         sources: &Sources,
-    ) -> anyhow::Result<Site> {
+    ) -> anyhow::Result<LockedSite> {
         match self {
             Self::Claims(claims) => claims.prepare(staging)?,
             Self::UnpackDirectory(directory) => ensure!(
@@ -95,7 +95,7 @@ impl RestoreTarget {
             _ => {}
         }
 
-        let site = Site::open(startup, sources, self.leaves_site_unchanged(args))?;
+        let site = LockedSite::open(startup, sources, self.leaves_site_unchanged(args))?;
 
         // An interrupted restore may already have moved part of its staged data into the home.
         if let Some(home) = site.home()

@@ -3,19 +3,19 @@
 use std::{fmt, str::FromStr};
 
 use axolotl_archive::TimelineId;
-use axolotl_chain::Position;
+use axolotl_chain::ChainEndSummary;
 use axolotl_common::Epoch;
 
 /// The value of `--timeline`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum TimelineName {
+pub(super) enum TimelineSelector {
     /// Matches every timeline with this number.
     Number(Epoch),
     /// Distinguishes two timelines that have the same number.
     Full(TimelineId),
 }
 
-impl TimelineName {
+impl TimelineSelector {
     pub(super) fn number(self) -> Epoch {
         match self {
             Self::Number(number) => number,
@@ -31,7 +31,7 @@ impl TimelineName {
     }
 }
 
-impl FromStr for TimelineName {
+impl FromStr for TimelineSelector {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -44,7 +44,7 @@ impl FromStr for TimelineName {
     }
 }
 
-impl fmt::Display for TimelineName {
+impl fmt::Display for TimelineSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Number(number) => number.fmt(f),
@@ -54,7 +54,7 @@ impl fmt::Display for TimelineName {
 }
 
 /// Returns the timeline that a copy of the chain is on.
-pub(super) fn timeline_of(copy: &Position) -> TimelineId {
+pub(super) fn timeline_of(copy: &ChainEndSummary) -> TimelineId {
     copy.timelines.current().into()
 }
 
@@ -62,7 +62,7 @@ pub(super) fn timeline_of(copy: &Position) -> TimelineId {
 ///
 /// Two restores that knew nothing of each other may have chosen the same number. The timeline
 /// whose last block has the later timestamp then wins, because the operator kept running that one.
-pub(super) fn latest<'a>(copies: impl Iterator<Item = &'a Position>) -> Option<TimelineId> {
+pub(super) fn latest<'a>(copies: impl Iterator<Item = &'a ChainEndSummary>) -> Option<TimelineId> {
     copies
         .max_by_key(|copy| (timeline_of(copy).epoch, copy.timestamp, timeline_of(copy)))
         .map(timeline_of)
@@ -77,15 +77,15 @@ mod tests {
     fn id(number: u64, record: u8) -> TimelineId {
         TimelineId::from(Timeline {
             epoch: Epoch(number),
-            record: Hash([record; 32]),
-            first: Height(1),
-            adopts: None,
+            first_record_hash: Hash([record; 32]),
+            first_height: Height(1),
+            adopted_block_hash: None,
         })
     }
 
     #[test]
     fn a_number_matches_all_timelines_with_it_and_a_full_name_only_one() {
-        let name = |text: &str| text.parse::<TimelineName>().unwrap();
+        let name = |text: &str| text.parse::<TimelineSelector>().unwrap();
         let (first, second) = (id(64, 0xab), id(64, 0xcd));
 
         assert!(name("64").matches(first) && name("64").matches(second));
@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn malformed_timeline_names_are_rejected() {
         for text in ["", "-1", "latest", "64-", "64-zzzzzzzzzzzzzzzz"] {
-            assert!(text.parse::<TimelineName>().is_err(), "{text:?}");
+            assert!(text.parse::<TimelineSelector>().is_err(), "{text:?}");
         }
     }
 }

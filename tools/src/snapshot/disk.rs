@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context, ensure};
-use axolotl_chain::Holdings;
+use axolotl_chain::HeldBlocks;
 use axolotl_client::registry::RegistryClient;
 use axolotl_common::{Appointment, Epoch, Height, Origin, authority::OfflineKeys};
 use axolotl_consensus::{LossEvidence, SignedVote, agent::Unfitness, highest_votes};
@@ -20,7 +20,7 @@ use crate::keys::KeyPasswordArgs;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct DiskState {
     pub(crate) identity: VolumeIdentity,
-    pub(crate) holdings: Holdings,
+    pub(crate) holdings: HeldBlocks,
     #[serde(default, skip_serializing_if = "Origin::is_zero")]
     pub(crate) origin: Origin,
     pub(crate) is_running: bool,
@@ -56,7 +56,7 @@ pub(crate) struct LogState {
 #[derive(Deserialize)]
 struct Running {
     #[serde(flatten)]
-    holdings: Holdings,
+    holdings: HeldBlocks,
     #[serde(default)]
     is_unfit: bool,
 }
@@ -110,7 +110,7 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
             volume_id: directory.volume_id(),
             public_key: directory.key().public(),
         },
-        holdings: Holdings::of(&chain)?,
+        holdings: HeldBlocks::of(&chain)?,
         origin: chain.origin(),
         is_running: false,
         has_votes: previous.volume_unfitness.is_none()

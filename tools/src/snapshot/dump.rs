@@ -126,7 +126,10 @@ impl ProgressDisplay {
                 replay.replayed_blocks,
                 replay.total_blocks,
             ),
-            DumpProgress::Writing { done, total } => ("writing accounts and slots", done, total),
+            DumpProgress::Writing {
+                written_entries: done,
+                total_entries: total,
+            } => ("writing accounts and slots", done, total),
         };
         if phase != self.phase {
             self.bar.finish_and_clear();

@@ -18,8 +18,10 @@ use axolotl_common::PublicKey;
 use axolotl_common::{
     Appointment, Epoch, Hash, Height, Member, SignedRecord,
     membership::{MAX_EPOCH_STEP, RecordKind, check_members},
-    owners::{Endorsement, OwnedSeat, Ownership, Tenure, check_succession, complete_charter},
-    recovery::{RestartFault, find_reused_validator, restart_record},
+    owners::{
+        Endorsement, OwnedSeat, Ownership, SeatEntitlement, check_succession, complete_charter,
+    },
+    recovery::{ChainRestartFault, find_reused_validator, restart_record},
     registry_api::EndorsementRequest,
     short_form::SignatureForm,
 };
@@ -226,7 +228,7 @@ impl Restart {
         );
         check_members(&record)?;
         if let Some(old) = find_reused_validator(&record.members, &chain.validator_sets()) {
-            bail!(RestartFault::OldValidator(old.node_id.clone()));
+            bail!(ChainRestartFault::OldValidator(old.node_id.clone()));
         }
         if let Some(ownership) = head.validators.ownership() {
             let seat = |member| endorsed_seat(ownership, &self.endorsements, member);
@@ -272,7 +274,7 @@ fn endorsed_seat(
     let seat = own.find_map(|endorsement| {
         Some(OwnedSeat {
             owner: ownership.owner_with_key(&endorsement.owner)?.name.clone(),
-            tenure: Tenure::Endorsed(endorsement.signature),
+            tenure: SeatEntitlement::Endorsed(endorsement.signature),
         })
     });
     seat.with_context(|| {
@@ -337,7 +339,7 @@ async fn sign(args: &SignArgs) -> anyhow::Result<()> {
         restart.appointment.as_ref(),
     )
     .context(name)?;
-    old_site::ensure_only(spec.chain.genesis, &args.old_node, &[], None).await?;
+    old_site::ensure_only(spec.chain.genesis_hash, &args.old_node, &[], None).await?;
     old_site::warn_if_unnamed(&args.old_node);
     let signed = restart.sign(&chain, &key).await?;
     let number = signed.record.number;

@@ -12,7 +12,9 @@ use axolotl_chain::{
     stored::{StoppedNodeBlocks, StoredHistory},
 };
 use axolotl_client::{options::OutputArgs, output, registry::RegistryClient};
-use axolotl_common::{BlockRanges, Height, NodeId, registry_api::HistoryWork, tokens::Token};
+use axolotl_common::{
+    BlockRanges, Height, NodeId, registry_api::HistoryOfferResponse, tokens::Token,
+};
 use axolotl_files::At;
 use axolotl_service::http_client::Trust;
 use axolotl_settings::Sources;
@@ -70,14 +72,14 @@ pub(super) async fn run(args: ServeArgs, sources: &Sources) -> anyhow::Result<()
     path.metadata().at("open", path)?;
     let reader = HistoryReader::new(&registry, args.managed.clone());
     let work = reader.ask().await?;
-    let (mut served, mut missing) = (BlockRanges::default(), work.missing.clone());
+    let (mut served, mut missing) = (BlockRanges::default(), work.missing_blocks.clone());
     if !missing.is_empty() {
         let history = open(path, &work, &registry)
             .await
             .with_context(|| path.display().to_string())?;
         let holds = history.holds();
         missing = reader.serve(history).await?;
-        served = work.missing.without(&missing);
+        served = work.missing_blocks.without(&missing);
         if served.is_empty() && args.managed.is_none() {
             bail!(
                 "{} holds {holds}, and the chain lacks {missing}; try another copy",
@@ -96,7 +98,7 @@ pub(super) async fn run(args: ServeArgs, sources: &Sources) -> anyhow::Result<()
 
 async fn open(
     path: &Path,
-    work: &HistoryWork,
+    work: &HistoryOfferResponse,
     registry: &RegistryClient,
 ) -> anyhow::Result<Box<dyn StoredHistory>> {
     let (path, origin) = (path.to_owned(), work.origin);

@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use axolotl_chain::{Chain, GenesisState, RawBlock, rewind_chain};
 use axolotl_client::output;
 use axolotl_consensus::{StartupAction, StartupDecision};
-use axolotl_engine::engine::{PreviousRun, repair_from_log};
+use axolotl_engine::engine::{PreviousRunState, repair_from_log};
 use axolotl_storage::{Access, ConsensusLog, DataDir, DataDirError};
 
 use super::{open_chain, parameters_of};
@@ -30,7 +30,7 @@ pub(crate) struct StoppedNode {
     pub(crate) directory: DataDir,
     /// Ends at the last block that can be read.
     pub(crate) chain: Chain,
-    pub(crate) previous: PreviousRun,
+    pub(crate) previous: PreviousRunState,
     /// What the node would decide then.
     pub(crate) startup: StartupDecision,
 }
@@ -102,8 +102,11 @@ fn lock(data_dir: &Path, password: &KeyPasswordArgs) -> anyhow::Result<DataDir> 
 }
 
 /// Takes lost blocks from the consensus log, as the node would at its start.
-fn regain(directory: &DataDir, chain: &Chain) -> anyhow::Result<(PreviousRun, StartupDecision)> {
-    let previous = PreviousRun::read(
+fn regain(
+    directory: &DataDir,
+    chain: &Chain,
+) -> anyhow::Result<(PreviousRunState, StartupDecision)> {
+    let previous = PreviousRunState::read(
         directory,
         &ConsensusLog::inspect(&directory.consensus_dir())?,
         chain,
@@ -113,7 +116,7 @@ fn regain(directory: &DataDir, chain: &Chain) -> anyhow::Result<(PreviousRun, St
         match startup.action {
             StartupAction::StoreBlock { proof, bytes } if !chain.lacks_state() => {
                 chain.importer().replay(&[RawBlock {
-                    records: Vec::new(),
+                    epoch_records: Vec::new(),
                     block: bytes.into(),
                     proof,
                 }])?;

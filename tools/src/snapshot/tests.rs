@@ -1,10 +1,10 @@
 #[path = "../../../node/chain/src/tests/support/mod.rs"]
 pub(crate) mod support;
 
-use axolotl_chain::{RecordError, SnapshotFileError};
+use axolotl_chain::{RecordActivationError, SnapshotFileError};
 use axolotl_common::{
     Height, Member, NodeId, Origin, SignedRecord,
-    recovery::{InvalidRecord, RecordRejection, RestartFault},
+    recovery::{ChainRestartFault, InvalidRecord, RecordRejection},
 };
 use axolotl_storage::{DataDir, data_dir::VolumeIdentity};
 
@@ -277,12 +277,13 @@ fn a_lost_chain_is_continued_by_a_new_validator() {
     // The second holder has lost the key.
     for seed in [HOLDERS[0], HOLDERS[2]] {
         let error = apply().unwrap_err();
-        let Some(RecordError::Rejected(RecordRejection::Invalid(InvalidRecord::Restart(why)))) =
-            error.downcast_ref()
+        let Some(RecordActivationError::Rejected(RecordRejection::Invalid(
+            InvalidRecord::Restart(why),
+        ))) = error.downcast_ref()
         else {
             panic!("{error:?}");
         };
-        assert_eq!(*why, RestartFault::NotApproved);
+        assert_eq!(*why, ChainRestartFault::NotApproved);
         approve(seed, "restart.json").unwrap();
     }
     // Another restart of the same epoch would make a second chain.

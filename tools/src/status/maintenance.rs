@@ -10,9 +10,9 @@ pub(super) fn describe(maintenance: &MaintenanceStatus) -> String {
     let MaintenanceStatus {
         zone,
         phase,
-        until,
+        expires_at: until,
         nodes,
-        waiting,
+        waits_for: waiting,
     } = maintenance;
     let state = match phase {
         MaintenancePhase::Preparing => {

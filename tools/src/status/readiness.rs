@@ -3,7 +3,7 @@
 use axolotl_client::output::Colour;
 use axolotl_common::{
     NodeId, Zone,
-    registry_api::{CheckLevel, Notice, StatusResponse, ZoneLoss},
+    registry_api::{CheckLevel, Notice, StatusResponse, ZoneLossEffect},
 };
 use axolotl_registry_core::features::health::conditions::{self, ChainFault, raise};
 
@@ -37,7 +37,7 @@ pub(super) fn faults(
 
 /// Returns what blocks healing, and what the loss of validators and of each zone would cause.
 pub(super) fn lines(status: &StatusResponse, colours: bool) -> Vec<String> {
-    let blocked = status.readiness.blocked.iter();
+    let blocked = status.readiness.healing_blocked_by.iter();
     let mut lines: Vec<String> = blocked
         .map(|why| Colour::Red.paint(&format!("Healing is blocked: {why}"), colours))
         .collect();
@@ -46,36 +46,37 @@ pub(super) fn lines(status: &StatusResponse, colours: bool) -> Vec<String> {
     }
     let (single, several): (Vec<_>, Vec<_>) = status
         .readiness
-        .losses
+        .loss_forecasts
         .iter()
-        .partition(|one| one.nodes.len() == 1);
+        .partition(|one| one.assumed_lost_nodes.len() == 1);
     if let Some(worst) = single
         .iter()
-        .max_by_key(|one| (one.loss, one.reasons.len()))
+        .max_by_key(|one| (one.loss, one.operator_needed_reasons.len()))
     {
-        let is_any = single
-            .iter()
-            .all(|one| (one.loss, one.reasons.len()) == (worst.loss, worst.reasons.len()));
+        let is_any = single.iter().all(|one| {
+            (one.loss, one.operator_needed_reasons.len())
+                == (worst.loss, worst.operator_needed_reasons.len())
+        });
         let who = if is_any {
             "a validator".to_owned()
         } else {
-            names(&worst.nodes)
+            names(&worst.assumed_lost_nodes)
         };
         lines.push(format!(
             "If {who} fails, {}",
-            outcome(worst.loss, &worst.reasons, colours)
+            outcome(worst.loss, &worst.operator_needed_reasons, colours)
         ));
     }
     for one in several {
         lines.push(format!(
             "If {} validators fail, {}",
-            one.nodes.len(),
-            outcome(one.loss, &one.reasons, colours)
+            one.assumed_lost_nodes.len(),
+            outcome(one.loss, &one.operator_needed_reasons, colours)
         ));
     }
     for zone in status.zones.iter().flat_map(|zones| &zones.zones) {
         let name = zone.zone.as_ref().map_or("unknown", Zone::as_str);
-        let outcome = outcome(zone.loss, &zone.reasons, colours);
+        let outcome = outcome(zone.loss, &zone.operator_needed_reasons, colours);
         lines.push(format!(
             "Zone {name}: {}; if it fails, {outcome}",
             names(&zone.validators)
@@ -88,11 +89,11 @@ fn names(nodes: &[NodeId]) -> String {
     Vec::from_iter(nodes.iter().map(NodeId::as_str)).join(", ")
 }
 
-fn outcome(loss: ZoneLoss, reasons: &[Notice], colours: bool) -> String {
+fn outcome(loss: ZoneLossEffect, reasons: &[Notice], colours: bool) -> String {
     let (colour, text) = match loss {
-        ZoneLoss::Replacement => (Colour::Green, "the chain stays available"),
-        ZoneLoss::Recovery => (Colour::Yellow, "the quorum is lost until it is recovered"),
-        ZoneLoss::Stop => (Colour::Red, "the chain stops"),
+        ZoneLossEffect::Replacement => (Colour::Green, "the chain stays available"),
+        ZoneLossEffect::Recovery => (Colour::Yellow, "the quorum is lost until it is recovered"),
+        ZoneLossEffect::Stop => (Colour::Red, "the chain stops"),
     };
     let reasons = reasons.iter().map(|why| format!(" ({why})"));
     colour.paint(text, colours) + &reasons.collect::<String>()

@@ -214,7 +214,7 @@ pub(super) async fn await_archiver(registry: &RegistryClient, shown: &StatusResp
 /// Returns one line on how far the chain is.
 pub(super) fn progress(status: &StatusResponse) -> String {
     let (healthy, total) = (status.healthy_nodes, status.total_nodes);
-    match &status.forming {
+    match &status.genesis_waits_for {
         Some(forming) => format!("{healthy} of {total} nodes healthy; {forming}"),
         None => format!("{healthy} of {total} nodes healthy"),
     }
@@ -229,7 +229,7 @@ pub(super) fn problems_of(status: &StatusResponse) -> Vec<(String, String)> {
     let notices = notices.map(|notice| (notice.code.clone(), notice.message.clone()));
     let nodes = status.nodes.values().filter(|node| !node.is_healthy);
     let nodes = nodes.filter_map(|node| {
-        let text = format!("{}: {}", node.id, node.detail.as_ref()?);
+        let text = format!("{}: {}", node.id, node.state_explanation.as_ref()?);
         Some((node.id.to_string(), text))
     });
     nodes.chain(notices).collect()

@@ -70,10 +70,13 @@ impl Table {
         };
         let rate = self.rate().await;
         let newest = self.newest;
-        self.newest = status.decisions.first().map_or(newest, |event| event.id);
+        self.newest = status
+            .recent_decisions
+            .first()
+            .map_or(newest, |event| event.id);
         if !self.is_live {
             let news = status
-                .decisions
+                .recent_decisions
                 .iter()
                 .rev()
                 .filter(|event| event.id > newest);
@@ -88,7 +91,7 @@ impl Table {
         text.push_str(&format!(
             "\n{rate:.0} transactions/s; Ctrl-C stops the chain\n"
         ));
-        text.extend(status.decisions.iter().take(DECISIONS).map(line));
+        text.extend(status.recent_decisions.iter().take(DECISIONS).map(line));
         let up = match self.lines {
             0 => "\n".to_owned(),
             lines => format!("\x1b[{lines}A\x1b[J"),

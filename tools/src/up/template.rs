@@ -134,7 +134,7 @@ pub(super) fn compare(
     let Some(chain) = chain else {
         let warnings = template.for_new_chain();
         warn_of(&warnings.map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?);
-        if template.spec.genesis.axolotl().development {
+        if template.spec.genesis.axolotl().has_development_defaults {
             output::note(
                 "warning: this is the genesis of a development chain. Everybody knows the keys of the development accounts: \
                  never use this chain for anything of value",

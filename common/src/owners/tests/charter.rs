@@ -1,11 +1,12 @@
 use super::*;
 use crate::{
-    Appointment, Mandate, OfflineKeys, ParamsChange, Round, VoteKind,
+    Appointment, AuthorityMandate, OfflineKeys, ParamsChange, Round, VoteKind,
     authority::MAX_GENERATION_STEP,
     legacy::decode_promises,
     membership::follow_owners,
     recovery::{
-        Acknowledgement, Ballot, Handover, Promises, RegistryStart, StartId, StatedLock, Statement,
+        Ballot, DraftAcknowledgement, EpochHandover, RegistryPromises, RegistryStart,
+        SealStatement, StartId, StatedLock,
     },
     votes::{PolkaCertificate, Vote},
 };
@@ -14,11 +15,11 @@ const APPOINTEE: u8 = 98;
 
 fn chartered() -> EpochRecord {
     let mut record = genesis();
-    owned(&mut record).charter = Some(Charter::default());
+    owned(&mut record).charter = Some(OwnersCharter::default());
     record
 }
 
-fn charter(record: &mut EpochRecord) -> &mut Charter {
+fn charter(record: &mut EpochRecord) -> &mut OwnersCharter {
     owned(record).charter.as_mut().unwrap()
 }
 
@@ -70,7 +71,7 @@ fn with_offline_keys_an_appointment_needs_both_the_owners_and_the_key_holders() 
             threshold: 1,
         }),
     );
-    let authorities = Authorities {
+    let authorities = GenesisAuthorities {
         offline_keys: offline,
         ..authorities()
     };
@@ -114,23 +115,26 @@ fn an_appointment_survives_a_validator_swap_but_a_change_of_owners_only_if_ancho
         ),
         None
     );
-    charter(&mut later).anchored = None;
+    charter(&mut later).anchored_authority = None;
     assert_eq!(judged(&anchored, &later, &[]), Err(OwnerFault::Charter));
 }
 
 #[test]
 fn a_charter_change_needs_the_owners_approval_and_must_leave_a_valid_charter() {
     let old = chartered();
-    let edits: [fn(&mut Charter); 2] = [
+    let edits: [fn(&mut OwnersCharter); 2] = [
         |charter| charter.fault_model = FaultModel::Byzantine,
-        |charter| charter.barred.push(key(7).public()),
+        |charter| charter.barred_node_keys.push(key(7).public()),
     ];
     for edit in edits {
         let mut record = next(&old);
         edit(charter(&mut record));
         assert_eq!(
             judged(&old, &record, &[1, 2]),
-            Err(OwnerFault::NotApproved { have: 2, needed: 3 })
+            Err(OwnerFault::NotApproved {
+                approving_seats: 2,
+                required_seats: 3
+            })
         );
         assert_eq!(judged(&old, &record, &[1, 2, 3]), Ok(()));
         for kind in [
@@ -147,8 +151,8 @@ fn a_charter_change_needs_the_owners_approval_and_must_leave_a_valid_charter() {
     }
     let invalid: [fn(&mut EpochRecord); 3] = [
         |record| owned(record).charter = None,
-        |record| charter(record).owners_since = Epoch(1),
-        |record| charter(record).barred.push(key(1).public()),
+        |record| charter(record).owner_set_epoch = Epoch(1),
+        |record| charter(record).barred_node_keys.push(key(1).public()),
     ];
     for edit in invalid {
         let mut record = next(&old);
@@ -176,16 +180,16 @@ fn a_node_accepts_new_owners_only_if_the_previous_owners_approved_them() {
 #[test]
 fn promises_to_an_unanchored_authority_lapse_once_new_owners_decide_a_block() {
     let (old, start) = (chartered(), |counter| RegistryStart {
-        counter,
+        start_number: counter,
         id: StartId([1; 16]),
     });
     let appointment = appoint(&old, 1, &[1, 2, 3]);
-    let before = Promises::default()
+    let before = RegistryPromises::default()
         .accept_registry(&[start(1)], false)
         .unwrap();
     let bound = before
         .accept_registry_under_mandate(
-            Mandate::of(appointment.authority(), &set(&old)),
+            AuthorityMandate::of(appointment.authority(), &set(&old)),
             &[start(9)],
             true,
         )
@@ -197,8 +201,8 @@ fn promises_to_an_unanchored_authority_lapse_once_new_owners_decide_a_block() {
     assert_eq!(bound.still_binding(&changed, Some(Epoch(0))), bound);
     assert_eq!(
         bound.still_binding(&anchored, Some(Epoch(1))),
-        Promises {
-            provisional: None,
+        RegistryPromises {
+            provisional_appointment: None,
             ..bound
         }
     );
@@ -234,7 +238,7 @@ fn owners_in_an_adopted_block_count_only_if_an_honest_validator_vouches_for_them
     let (old, block) = (chartered(), Hash([5; 32]));
     let ballot = Ballot {
         start: RegistryStart {
-            counter: 1,
+            start_number: 1,
             id: StartId([1; 16]),
         },
         attempt: 1,
@@ -259,30 +263,30 @@ fn owners_in_an_adopted_block_count_only_if_an_honest_validator_vouches_for_them
         block,
         signatures: (1..=4).map(prevote).collect(),
     };
-    let statement = Statement {
+    let statement = SealStatement {
         author: key(1).public(),
         volume: member(1).volume_id,
-        sealed: Epoch(1),
+        sealed_epoch: Epoch(1),
         ballot,
         head: Height(0),
-        head_hash: CHAIN.genesis,
+        head_hash: CHAIN.genesis_hash,
         certificate: None,
-        governing: epoch,
+        governing_epoch: epoch,
         lock: Some(StatedLock {
-            proof,
-            carries: Some(Epoch(1)),
+            proof_of_lock: proof,
+            carried_record_epoch: Some(Epoch(1)),
         }),
         last_vote: None,
-        seen: Vec::new(),
+        highest_peer_votes: Vec::new(),
     };
     let carried = rekeyed(&old, 5, None);
     let draft = EpochRecord {
         kind: RecordKind::Recovery,
-        handover: Some(Box::new(Handover {
+        handover: Some(Box::new(EpochHandover {
             ballot,
-            statements: vec![statement.sign(&CHAIN, &key(1))],
-            base: block,
-            adopted: true,
+            seal_statements: vec![statement.sign(&CHAIN, &key(1))],
+            base_block_hash: block,
+            is_base_adopted: true,
         })),
         ..next(&carried)
     };
@@ -291,7 +295,9 @@ fn owners_in_an_adopted_block_count_only_if_an_honest_validator_vouches_for_them
             appointment: Some(Box::new(appoint(&carried, 1, &[1, 2, 5]))),
             acknowledgements: nodes
                 .iter()
-                .map(|node| Acknowledgement::new(&CHAIN, ballot, &draft.hash(&CHAIN), &key(*node)))
+                .map(|node| {
+                    DraftAcknowledgement::new(&CHAIN, ballot, &draft.hash(&CHAIN), &key(*node))
+                })
                 .collect(),
             ..draft.clone().sign(&CHAIN, &key(APPOINTEE))
         };
@@ -305,7 +311,7 @@ fn a_revocation_bars_a_node_only_if_it_belonged_to_the_revoking_owner() {
     let (mut record, node) = (chartered(), key(7).public());
 
     owned(&mut record).owners[0]
-        .revoked
+        .node_revocations
         .push(Revocation::new(&CHAIN, node, &owner_key(1)));
     let holders = [Some(name(1)), Some(name(2)), None];
     assert_eq!(
@@ -319,7 +325,7 @@ fn a_revocation_bars_a_node_only_if_it_belonged_to_the_revoking_owner() {
 fn the_encoding_of_a_charter_is_pinned() {
     let mut record = rekeyed(&chartered(), 5, Some(&appoint(&chartered(), 3, &[])));
     charter(&mut record).fault_model = FaultModel::Byzantine;
-    charter(&mut record).barred.push(key(7).public());
+    charter(&mut record).barred_node_keys.push(key(7).public());
     let bytes = borsh::to_vec(&record).unwrap();
     let fields = (
         1_u8,

@@ -4,24 +4,24 @@ use std::{convert::Infallible, sync::Arc};
 
 use super::*;
 use crate::{
-    authority::{Approval, Authorities, Decision, OfflineKeys},
+    authority::{ApprovableDecision, Approval, GenesisAuthorities, OfflineKeys},
     membership::{MAX_DRAFT_BYTES, SignedRecord},
-    owners::{Endorsement, Founder, Tenure},
+    owners::{Endorsement, FoundingOwner, SeatEntitlement},
 };
 
 /// A block is the byte of which its hash consists. A block is valid when another byte follows.
 struct Ledger;
 
-impl CheckDraft for Ledger {}
+impl DraftSignatureChecks for Ledger {}
 
-impl ExecuteAdopted for Ledger {
+impl AdoptedBlockExecution for Ledger {
     type Executed = ();
     type Error = Infallible;
 
-    fn hash(&self, block: &[u8]) -> Result<Hash, BlockFault> {
+    fn hash(&self, block: &[u8]) -> Result<Hash, AdoptedBlockFault> {
         let detail = || "no block".to_owned();
         let first = block.first().map(|byte| Hash([*byte; 32]));
-        first.ok_or_else(|| BlockFault::Undecodable { detail: detail() })
+        first.ok_or_else(|| AdoptedBlockFault::Undecodable { detail: detail() })
     }
 
     fn execute(
@@ -30,19 +30,19 @@ impl ExecuteAdopted for Ledger {
     ) -> Result<ExecutedAdoptedBlock<()>, RecordValidationError<Infallible>> {
         if block.len() < 2 {
             let detail = "not valid".to_owned();
-            return Err(BlockFault::Invalid { detail }.into());
+            return Err(AdoptedBlockFault::Invalid { detail }.into());
         }
         Ok(ExecutedAdoptedBlock {
-            executed: (),
-            planned_set: None,
+            execution_result: (),
+            carried_validator_set: None,
         })
     }
 }
 
 /// A chain of epoch 0 with its head at this height, which has block HEAD at H and B at all others.
-fn authorities() -> Authorities {
-    Authorities {
-        genesis_key: Some(key(100).public()),
+fn authorities() -> GenesisAuthorities {
+    GenesisAuthorities {
+        first_authority_key: Some(key(100).public()),
         offline_keys: None,
     }
 }
@@ -76,7 +76,7 @@ fn sign(draft: EpochRecord, by: &[u8]) -> SignedRecord {
     let mut signed = draft.sign(&CHAIN, &key(100));
     let acknowledged = by
         .iter()
-        .map(|seed| Acknowledgement::new(&CHAIN, ballot(1), &hash, &key(*seed)));
+        .map(|seed| DraftAcknowledgement::new(&CHAIN, ballot(1), &hash, &key(*seed)));
     signed.acknowledgements = acknowledged.collect();
     signed
 }
@@ -130,7 +130,7 @@ fn each_fault_in_a_draft_or_record_is_rejected_with_its_error_code() {
         ("expiry", |draft| draft.expiry_height = Some(Height(20))),
         ("members", |draft| draft.members[3] = member(5)),
         ("members", |draft| draft.members.clear()),
-        ("predecessor", |draft| draft.succeeds = HEAD),
+        ("predecessor", |draft| draft.predecessor_hash = HEAD),
         // A member of the old set that has not sealed.
         ("statements", |draft| draft.members[3] = member(3)),
         ("behind", |draft| draft.base_height = Height(12)),
@@ -164,8 +164,8 @@ fn a_conflict_with_the_chain_is_reported_only_for_an_otherwise_valid_record() {
         change(&mut draft);
         draft
     };
-    let unfounded = alone(|draft| draft.handover.as_mut().unwrap().statements.clear());
-    let elsewhere = alone(|draft| draft.succeeds = A);
+    let unfounded = alone(|draft| draft.handover.as_mut().unwrap().seal_statements.clear());
+    let elsewhere = alone(|draft| draft.predecessor_hash = A);
     for (head, own, conflict) in [(H, A, "conflict_fork"), (H.next(), HEAD, "conflict_above")] {
         let place = |record: &SignedRecord| {
             with_block((H, own), head, |view| {
@@ -187,9 +187,9 @@ fn a_conflict_with_the_chain_is_reported_only_for_an_otherwise_valid_record() {
 #[test]
 fn a_record_whose_lock_names_an_unknown_planned_epoch_is_rejected_without_a_conflict() {
     let mut carrying = lock(0, 0, A, &[1, 2, 3]);
-    carrying.carries = Some(Epoch(1));
+    carrying.carried_record_epoch = Some(Epoch(1));
     let mut adopting = draft(&[1, 2, 5, 6], Some(carrying));
-    adopting.succeeds = sets(4)[&Epoch(1)].record_hash();
+    adopting.predecessor_hash = sets(4)[&Epoch(1)].record_hash();
     let record = sign(adopting, &[]);
     let placed = with(H.next(), |view| {
         code(validate_record(view, &record, None, &Ledger))
@@ -232,8 +232,8 @@ fn a_record_is_rejected_if_its_adopted_block_is_missing_different_or_invalid() {
     }
     // The statement names a planned record that is not in the block.
     let handover = adopting.handover.as_mut().unwrap();
-    let lock = handover.statements[0].statement.lock.as_mut().unwrap();
-    lock.carries = Some(Epoch(1));
+    let lock = handover.seal_statements[0].statement.lock.as_mut().unwrap();
+    lock.carried_record_epoch = Some(Epoch(1));
     let carries = (Some("block_record"), Some("block_record"));
     assert_eq!(refused(H, &adopting, Some(&[0xa, 1])), carries);
 }
@@ -251,7 +251,7 @@ fn a_draft_is_rejected_if_a_higher_ballot_is_staged_or_it_is_too_large() {
         let ballots = (ballot(1), Some(ballot(before)));
         assert_eq!(staged(&good, ballots), expected);
     }
-    let statements = &mut good.handover.as_mut().unwrap().statements;
+    let statements = &mut good.handover.as_mut().unwrap().seal_statements;
     let one = statements[0].clone();
     statements.resize(MAX_DRAFT_BYTES / 100, one);
     assert_eq!(staged(&good, (ballot(1), None)), Some("draft_size"));
@@ -259,17 +259,20 @@ fn a_draft_is_rejected_if_a_higher_ballot_is_staged_or_it_is_too_large() {
 
 #[test]
 fn a_forced_record_needs_endorsements_and_the_owners_consent() {
-    let founder = |seed: u8| Founder {
+    let founder = |seed: u8| FoundingOwner {
         name: format!("org{seed}").parse().unwrap(),
         key: key(110 + seed).public(),
         validators: vec![key(seed).public()],
     };
     let mut first = record(0, &[1, 2, 3, 4]);
-    let mut ownership = Founder::ownership(&[1, 2, 3, 4].map(founder), &first.members).unwrap();
+    let mut ownership =
+        FoundingOwner::ownership(&[1, 2, 3, 4].map(founder), &first.members).unwrap();
     first.ownership = Some(Box::new(ownership.clone()));
     let lost = ValidatorSet::new(&CHAIN, &first, QuorumRule::Byzantine);
     let endorsed = |node: u8, owner: u8| {
-        Tenure::Endorsed(Endorsement::new(&CHAIN, &member(node), &key(110 + owner)).signature)
+        SeatEntitlement::Endorsed(
+            Endorsement::new(&CHAIN, &member(node), &key(110 + owner)).signature,
+        )
     };
     ownership.seats[2].tenure = endorsed(5, 3);
     // The owner who endorses node 6 for the seat of org4, and those who accept the loss.
@@ -278,12 +281,14 @@ fn a_forced_record_needs_endorsements_and_the_owners_consent() {
         ownership.seats[3].tenure = endorsed(6, endorser);
         let forced = EpochRecord {
             kind: RecordKind::Forced,
-            succeeds: lost.record_hash(),
+            predecessor_hash: lost.record_hash(),
             ownership: Some(Box::new(ownership)),
             ..draft(&[1, 2, 5, 6], None)
         };
         let mut signed = sign(forced, &[1, 5, 6]);
-        let decision = Decision::DataLoss { epoch: Epoch(0) };
+        let decision = ApprovableDecision::DataLoss {
+            lost_epoch: Epoch(0),
+        };
         let accept = |owner: &u8| Approval::new(&CHAIN, &decision, &key(110 + *owner));
         signed.approvals = owners.iter().map(accept).collect();
         with(head, |view| {
@@ -314,7 +319,7 @@ fn restart(change: impl FnOnce(&mut EpochRecord)) -> SignedRecord {
 
 /// A chain of epoch 0 whose genesis names three offline keys, two of which decide.
 fn place_with_offline_keys(head: Height, signed: &SignedRecord) -> Option<&'static str> {
-    let authorities = Authorities {
+    let authorities = GenesisAuthorities {
         offline_keys: Some(OfflineKeys {
             keys: [101, 102, 103].map(|seed| key(seed).public()).into(),
             threshold: 2,
@@ -348,9 +353,9 @@ fn a_restart_is_accepted_only_at_the_head_and_with_new_validators() {
             r.members[3].public_key = key(4).public();
         }),
         ("restart_handover", |r| {
-            r.handover.as_mut().unwrap().adopted = true;
+            r.handover.as_mut().unwrap().is_base_adopted = true;
         }),
-        ("predecessor", |r| r.succeeds = A),
+        ("predecessor", |r| r.predecessor_hash = A),
         ("behind", |r| r.base_height = H.next()),
         ("number", |r| r.number = Epoch(0)),
     ];
@@ -377,7 +382,7 @@ fn a_restart_is_accepted_only_at_the_head_and_with_new_validators() {
 fn a_restart_needs_the_approval_of_offline_keys_and_then_conflicts_with_a_longer_chain() {
     let mut signed = restart(|_| {});
     let hash = signed.record.hash(&CHAIN);
-    let approval = |seed| Approval::new(&CHAIN, &Decision::Record { hash }, &key(seed));
+    let approval = |seed| Approval::new(&CHAIN, &ApprovableDecision::Record { hash }, &key(seed));
     for seed in [101, 9] {
         signed.approvals.push(approval(seed));
         let refused = place_with_offline_keys(H, &signed);

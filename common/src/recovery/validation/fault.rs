@@ -1,9 +1,11 @@
 //! The reasons for which a chain rejects a record or a draft.
 
-use super::super::{Ballot, DraftError, RestartFault};
+use super::super::{Ballot, ChainRestartFault, RecoveryDraftError};
 use crate::{
     ids::{Epoch, Hash, Height},
-    membership::{MAX_DRAFT_BYTES, MAX_EPOCH_STEP, MAX_RECORD_BYTES, MembersFault, RecordKind},
+    membership::{
+        MAX_DRAFT_BYTES, MAX_EPOCH_STEP, MAX_RECORD_BYTES, RecordKind, ValidatorListFault,
+    },
     owners::OwnerFault,
 };
 
@@ -19,22 +21,22 @@ pub enum RecordRejection {
     Invalid(#[from] InvalidRecord),
     /// The chain does not reach the base, or the adopted block is not available. The node must
     /// sync, or fetch the block.
-    #[error("its base is block {base}, the head is block {head}")]
+    #[error("its base is block {record_base_height}, the head is block {local_head_height}")]
     ChainBehind {
         /// Height of the base.
-        base: Height,
+        record_base_height: Height,
         /// Height of the head.
-        head: Height,
+        local_head_height: Height,
     },
     /// The given block is not the adopted one, or cannot be executed. Either the peer that provided
     /// the block is at fault, or this node is.
     #[error("the adopted block: {0}")]
-    AdoptedBlock(#[from] BlockFault),
+    AdoptedBlock(#[from] AdoptedBlockFault),
     /// The record is otherwise valid, but the chain holds another block at the base, or blocks
     /// above it. If the record is signed, the process must publish the conflict, keep its data
     /// directory and exit.
     #[error(transparent)]
-    Conflict(#[from] Conflict),
+    Conflict(#[from] RecordBaseConflict),
 }
 
 /// Faults of a signed record that do not depend on the chain's blocks.
@@ -67,66 +69,68 @@ pub enum InvalidRecord {
     #[error("it has no handover")]
     WrongKind,
     /// A later epoch, or another one of the same number, is in force.
-    #[error("epoch {number} does not come after epoch {in_force}, which is in force")]
+    #[error("epoch {record_epoch} does not come after epoch {current_epoch}, which is in force")]
     NumberTooLow {
         /// Number of the record.
-        number: Epoch,
+        record_epoch: Epoch,
         /// The epoch in force.
-        in_force: Epoch,
+        current_epoch: Epoch,
     },
     /// The number is further above the epoch in force than an honest registry ever goes.
     #[error(
-        "epoch {number} is more than {MAX_EPOCH_STEP} above epoch {in_force}, which is in force"
+        "epoch {record_epoch} is more than {MAX_EPOCH_STEP} above epoch {current_epoch}, which is in force"
     )]
     NumberTooHigh {
         /// Number of the record.
-        number: Epoch,
+        record_epoch: Epoch,
         /// The epoch in force.
-        in_force: Epoch,
+        current_epoch: Epoch,
     },
     /// The record names a height at which it expires.
     #[error("only planned records expire")]
     HasExpiry,
     /// The members do not form a validator set.
     #[error(transparent)]
-    Members(#[from] MembersFault),
+    Members(#[from] ValidatorListFault),
     /// The record does not succeed the epoch that is in force after its base.
-    #[error("it does not succeed epoch {epoch}, which is in force after block {base}")]
+    #[error(
+        "it does not succeed epoch {expected_predecessor}, which is in force after block {record_base_height}"
+    )]
     WrongPredecessor {
         /// The epoch that the record should succeed.
-        epoch: Epoch,
+        expected_predecessor: Epoch,
         /// Height of the base.
-        base: Height,
+        record_base_height: Height,
     },
     /// The record does not follow from its statements, or too few nodes staged it.
     #[error(transparent)]
-    Draft(#[from] DraftError),
+    Draft(#[from] RecoveryDraftError),
     /// Too few holders of offline keys, or too few owners of seats, accepted data loss.
-    #[error("too few holders of offline keys or owners accepted data loss in epoch {epoch}")]
+    #[error("too few holders of offline keys or owners accepted data loss in epoch {lost_epoch}")]
     DataLossNotAccepted {
         /// The epoch that lost its quorum.
-        epoch: Epoch,
+        lost_epoch: Epoch,
     },
     /// The record of a restart is refused.
     #[error(transparent)]
-    Restart(#[from] RestartFault),
+    Restart(#[from] ChainRestartFault),
     /// The statements are not of the epoch that votes on the block above their head.
     #[error(
-        "its statements are from epoch {stated}, but block {height} belongs to epoch {governing}"
+        "its statements are from epoch {stated_epoch}, but block {height} belongs to epoch {actual_epoch}"
     )]
     WrongGoverningEpoch {
         /// The epoch that the statements name.
-        stated: Epoch,
+        stated_epoch: Epoch,
         /// Height above the highest head among the statements.
         height: Height,
         /// The epoch that votes on that height.
-        governing: Epoch,
+        actual_epoch: Epoch,
     },
 }
 
 /// Faults of a block that is to be adopted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BlockFault {
+pub enum AdoptedBlockFault {
     /// The block is longer than a block of this chain may be.
     #[error("{0} bytes long")]
     Size(usize),
@@ -137,12 +141,12 @@ pub enum BlockFault {
         detail: String,
     },
     /// The block is not the one that the record adopts.
-    #[error("its hash is {found}, the record names {named}")]
+    #[error("its hash is {found}, the record names {expected}")]
     Hash {
         /// Hash of the block.
         found: Hash,
         /// Hash of the adopted block.
-        named: Hash,
+        expected: Hash,
     },
     /// Execution shows that the block is invalid.
     #[error("{detail}")]
@@ -151,41 +155,41 @@ pub enum BlockFault {
         detail: String,
     },
     /// A statement is wrong about which planned record the block carries.
-    #[error("it carries {}, a statement says {}", describe_record(.found), describe_record(.stated))]
+    #[error("it carries {}, a statement says {}", describe_record(.carried_epoch), describe_record(.stated_epoch))]
     WrongPlannedRecord {
         /// Epoch of the record that the block carries.
-        found: Option<Epoch>,
+        carried_epoch: Option<Epoch>,
         /// Epoch in the statement.
-        stated: Option<Epoch>,
+        stated_epoch: Option<Epoch>,
     },
 }
 
 /// Contradiction between a chain and the base of a record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Conflict {
+pub enum RecordBaseConflict {
     /// The chain has another block at the height of the base.
     #[error(
-        "a record of the authority has block {named} at height {height} as its base, and this chain \
-         holds block {found} there: one of the two is a fork; keep this data directory"
+        "a record of the authority has block {record_base_hash} at height {height} as its base, and this chain \
+         holds block {local_block_hash} there: one of the two is a fork; keep this data directory"
     )]
     Fork {
         /// Height of the base.
         height: Height,
         /// Hash of the base, as the record names it.
-        named: Hash,
+        record_base_hash: Hash,
         /// Hash of the chain's block.
-        found: Hash,
+        local_block_hash: Hash,
     },
     /// The chain has final blocks above the base.
     #[error(
-        "a record of the authority ends the epoch at block {base}, and this chain has final \
-         blocks above it, up to {head}: keep this data directory"
+        "a record of the authority ends the epoch at block {record_base_height}, and this chain has final \
+         blocks above it, up to {local_head_height}: keep this data directory"
     )]
     BlocksAboveBase {
         /// Height of the base.
-        base: Height,
+        record_base_height: Height,
         /// Height of the head.
-        head: Height,
+        local_head_height: Height,
     },
 }
 
@@ -204,13 +208,13 @@ impl RecordRejection {
             Self::Malformed(MalformedRecord::Signature) => "record_signature",
             Self::Invalid(fault) => fault.code(),
             Self::ChainBehind { .. } => "behind",
-            Self::AdoptedBlock(BlockFault::Size(_)) => "block_size",
-            Self::AdoptedBlock(BlockFault::Undecodable { .. }) => "block_undecodable",
-            Self::AdoptedBlock(BlockFault::Hash { .. }) => "block_hash",
-            Self::AdoptedBlock(BlockFault::Invalid { .. }) => "block_invalid",
-            Self::AdoptedBlock(BlockFault::WrongPlannedRecord { .. }) => "block_record",
-            Self::Conflict(Conflict::Fork { .. }) => "conflict_fork",
-            Self::Conflict(Conflict::BlocksAboveBase { .. }) => "conflict_above",
+            Self::AdoptedBlock(AdoptedBlockFault::Size(_)) => "block_size",
+            Self::AdoptedBlock(AdoptedBlockFault::Undecodable { .. }) => "block_undecodable",
+            Self::AdoptedBlock(AdoptedBlockFault::Hash { .. }) => "block_hash",
+            Self::AdoptedBlock(AdoptedBlockFault::Invalid { .. }) => "block_invalid",
+            Self::AdoptedBlock(AdoptedBlockFault::WrongPlannedRecord { .. }) => "block_record",
+            Self::Conflict(RecordBaseConflict::Fork { .. }) => "conflict_fork",
+            Self::Conflict(RecordBaseConflict::BlocksAboveBase { .. }) => "conflict_above",
         }
     }
 }
@@ -228,8 +232,8 @@ impl InvalidRecord {
             Self::HasExpiry => "expiry",
             Self::Members(_) => "members",
             Self::WrongPredecessor { .. } => "predecessor",
-            Self::Draft(DraftError::Acknowledgements(_)) => "acknowledgements",
-            Self::Draft(DraftError::Owners(_)) => "owners",
+            Self::Draft(RecoveryDraftError::Acknowledgements(_)) => "acknowledgements",
+            Self::Draft(RecoveryDraftError::Owners(_)) => "owners",
             Self::Draft(_) => "statements",
             Self::DataLossNotAccepted { .. } => "loss_not_accepted",
             Self::Restart(fault) => fault.code(),
@@ -242,11 +246,11 @@ impl InvalidRecord {
     pub fn is_in_unsigned_part(&self) -> bool {
         matches!(
             self,
-            Self::Draft(DraftError::Acknowledgements(_))
+            Self::Draft(RecoveryDraftError::Acknowledgements(_))
                 | Self::DataLossNotAccepted { .. }
                 | Self::Restart(
-                    RestartFault::NotApproved
-                        | RestartFault::Owners(OwnerFault::NotApproved { .. })
+                    ChainRestartFault::NotApproved
+                        | ChainRestartFault::Owners(OwnerFault::NotApproved { .. })
                 )
         )
     }
@@ -261,7 +265,7 @@ impl InvalidRecord {
             | Self::Members(_)
             | Self::DataLossNotAccepted { .. } => true,
             Self::Draft(fault) => fault.accuses_authority(),
-            Self::Restart(fault) => *fault != RestartFault::SignedByAuthorityOnly,
+            Self::Restart(fault) => *fault != ChainRestartFault::SignedByAuthorityOnly,
             _ => false,
         }
     }
@@ -292,6 +296,6 @@ impl_from_rejection!(
     RecordRejection,
     MalformedRecord,
     InvalidRecord,
-    BlockFault,
-    Conflict
+    AdoptedBlockFault,
+    RecordBaseConflict
 );

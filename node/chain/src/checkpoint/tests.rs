@@ -27,7 +27,7 @@ fn a_checkpoint_pauses_after_each_slice_of_work() {
 fn a_checkpoint_no_longer_pauses_once_pacing_is_stopped() {
     let (leisure, hurry) = mpsc::sync_channel(0);
     let mut checkpointer = Checkpointer::new(0);
-    checkpointer.pacing_sender = Some(leisure);
+    checkpointer.write_throttle = Some(leisure);
     let (done, is_done) = mpsc::sync_channel(1);
     thread::spawn(move || {
         let mut pace = pacer(hurry, Duration::MAX);

@@ -32,7 +32,7 @@ pub(super) fn write(
         preimages,
         out: BufWriter::new(out),
         contents: DumpContents::default(),
-        report,
+        report_progress: report,
     };
 
     let expected = header.state_root;
@@ -67,7 +67,7 @@ struct DumpLineWriter<'a, W> {
     preimages: SortedPreimages,
     out: W,
     contents: DumpContents,
-    report: &'a mut dyn FnMut(u64),
+    report_progress: &'a mut dyn FnMut(u64),
 }
 
 impl<W: Write> DumpLineWriter<'_, W> {
@@ -131,6 +131,6 @@ impl<W: Write> DumpLineWriter<'_, W> {
     }
 
     fn report_progress(&mut self) {
-        (self.report)(self.contents.accounts + self.contents.slots);
+        (self.report_progress)(self.contents.accounts + self.contents.slots);
     }
 }

@@ -44,7 +44,13 @@ fn dumped_with(chain: &Chain, genesis: &Value) -> Result<BTreeMap<Address, Value
     let report = &mut |progress: DumpProgress| last = Some(progress);
     let contents = dump_state(chain, &path, scratch.path(), &mut text, report)?;
     let total = contents.accounts + contents.slots;
-    assert_eq!(last, Some(DumpProgress::Writing { done: total, total }));
+    assert_eq!(
+        last,
+        Some(DumpProgress::Writing {
+            written_entries: total,
+            total_entries: total
+        })
+    );
 
     let text = String::from_utf8(text).unwrap();
     let mut parsed = text.lines().map(|line| line.parse::<Value>().unwrap());
@@ -243,7 +249,7 @@ fn dumping_a_pruned_chain_fails_and_names_its_oldest_block() {
     prune_blocks(&chain, MIN_RETAINED_BLOCKS, Height(u64::MAX)).unwrap();
     let error = dumped(&chain).unwrap_err();
     assert!(
-        matches!(error, DumpError::Pruned { oldest } if oldest == chain.oldest_block()),
+        matches!(error, DumpError::Pruned { oldest_block: oldest } if oldest == chain.oldest_block()),
         "{error:?}"
     );
 }

@@ -24,15 +24,15 @@ const SECONDS_PER_BLOCK: u64 = 10;
 
 /// A chain of states, without blocks.
 struct States {
-    layers: Arc<Layers>,
+    layers: Arc<LayeredState>,
     /// The state after each block, and its root.
     expected: Vec<(MemoryState, B256)>,
 }
 
-fn open(dir: &Path, keep: StateHistory) -> Arc<Layers> {
+fn open(dir: &Path, keep: StateHistory) -> Arc<LayeredState> {
     let store = StateStore::open(&dir.join("state"), 1 << 20, keep).unwrap();
     let (_, base) = store.base().unwrap();
-    Arc::new(Layers::new(store, base, 1 << 20))
+    Arc::new(LayeredState::new(store, base, 1 << 20))
 }
 
 fn header(height: u64) -> Header {

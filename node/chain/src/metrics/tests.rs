@@ -10,7 +10,7 @@ use crate::{
 fn writing_a_checkpoint_records_its_duration() {
     let dir = tempfile::tempdir().unwrap();
     let options = StorageOptions {
-        checkpoint_blocks: 2,
+        blocks_per_checkpoint: 2,
         ..StorageOptions::default()
     };
     let chain = open(dir.path(), options);

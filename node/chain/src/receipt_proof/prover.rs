@@ -7,7 +7,9 @@ use axolotl_common::{Height, genesis::GenesisExcerpt};
 use axolotl_ledger::{BlockError, block::has_record, peek_header};
 use serde::{Deserialize, Serialize};
 
-use super::{ClaimedGenesis, Inclusion, LightBlock, ReceiptProof, VERSION, paths::build_paths};
+use super::{
+    ClaimedGenesis, LightBlock, ReceiptInclusionProof, ReceiptProof, VERSION, paths::build_paths,
+};
 use crate::{Chain, RawBlock, StorageError, StoredBlock};
 
 /// Limit on the blocks and headers in a page: under 2 MB of JSON with four validators.
@@ -29,14 +31,16 @@ pub struct ProofQuery {
     /// Height of the block that the verifier will trust.
     pub trusted_block: Option<Height>,
     /// Height up to which the caller already has the proof's blocks. `None` selects the first page.
-    pub after: Option<Height>,
+    #[serde(rename = "after")]
+    pub blocks_known_up_to: Option<Height>,
     /// Height down to which the caller already has the proof's headers.
-    pub below: Option<Height>,
+    #[serde(rename = "below")]
+    pub headers_known_down_to: Option<Height>,
 }
 
 /// Why this node cannot make a proof.
 #[derive(Debug, thiserror::Error)]
-pub enum Unprovable {
+pub enum ReceiptUnprovable {
     /// The node lacks a block, or its receipts.
     #[error("block {0} is not available on this node; ask another one")]
     NotHeld(Height),
@@ -55,12 +59,12 @@ pub enum Unprovable {
 /// [`ChainIndexes::transaction`](crate::ChainIndexes::transaction) finds both by its hash.
 ///
 /// # Errors
-/// See [`Unprovable`].
+/// See [`ReceiptUnprovable`].
 pub fn prove(
     chain: &Chain,
     (height, index): (Height, usize),
     query: ProofQuery,
-) -> Result<ReceiptProof, Unprovable> {
+) -> Result<ReceiptProof, ReceiptUnprovable> {
     let origin = chain.origin().height();
     let head = chain.head().height();
     let mut page = ReceiptProof {
@@ -68,16 +72,16 @@ pub fn prove(
         genesis: None,
         inclusion: None,
         blocks: Vec::new(),
-        headers: Vec::new(),
-        next: None,
+        ancestor_headers: Vec::new(),
+        next_page_query: None,
     };
 
-    let is_first_page = query.after.is_none();
+    let is_first_page = query.blocks_known_up_to.is_none();
     if is_first_page {
         let stored = chain
             .block(height)?
             .filter(|stored| index < stored.receipts.len())
-            .ok_or(Unprovable::NotHeld(height))?;
+            .ok_or(ReceiptUnprovable::NotHeld(height))?;
         page.inclusion = Some(prove_inclusion(&stored, index));
         page.genesis = Some(genesis_of(chain)?);
     }
@@ -85,7 +89,7 @@ pub fn prove(
     let epoch_blocks = chain.epochs().epoch_blocks_below(head.next())?;
     let trusted_height = query.trusted_block.unwrap_or(origin);
     if !(origin..=head).contains(&trusted_height) {
-        return Err(Unprovable::NotHeld(trusted_height));
+        return Err(ReceiptUnprovable::NotHeld(trusted_height));
     }
 
     // If the trusted block began the receipt's epoch, include all later epochs too. They show the
@@ -102,7 +106,7 @@ pub fn prove(
     };
 
     // Select the blocks that earlier pages did not have.
-    let blocks_after = query.after.unwrap_or(origin).max(origin);
+    let blocks_after = query.blocks_known_up_to.unwrap_or(origin).max(origin);
     let block_heights: BTreeSet<Height> = epoch_blocks
         .iter()
         .copied()
@@ -113,7 +117,7 @@ pub fn prove(
     // Select the remaining headers. The lowest linked block needs none, because the header above it
     // names its hash.
     let lowest_linked = lowest_block_to_link(chain, &epoch_blocks, height, trusted_height)?;
-    let headers_below = match query.below {
+    let headers_below = match query.headers_known_down_to {
         Some(below) => below.min(trusted_height.next()),
         None => trusted_height.next(),
     };
@@ -121,10 +125,10 @@ pub fn prove(
 
     let items = block_heights
         .into_iter()
-        .map(ProofItem::Block)
-        .chain(header_heights.map(ProofItem::Header));
+        .map(RequiredProofItem::Block)
+        .chain(header_heights.map(RequiredProofItem::Header));
     let next_query = ProofQuery {
-        after: Some(blocks_after),
+        blocks_known_up_to: Some(blocks_after),
         ..query
     };
     fill_page(chain, &mut page, items, next_query)?;
@@ -132,7 +136,7 @@ pub fn prove(
 }
 
 /// A block or a header that a proof must include, by its height.
-enum ProofItem {
+enum RequiredProofItem {
     Block(Height),
     Header(Height),
 }
@@ -142,9 +146,9 @@ enum ProofItem {
 fn fill_page(
     chain: &Chain,
     page: &mut ReceiptProof,
-    items: impl Iterator<Item = ProofItem>,
+    items: impl Iterator<Item = RequiredProofItem>,
     mut next_query: ProofQuery,
-) -> Result<(), Unprovable> {
+) -> Result<(), ReceiptUnprovable> {
     let mut block_bytes = 0;
     let mut read_bytes = 0;
 
@@ -153,53 +157,53 @@ fn fill_page(
             || block_bytes >= MAX_PAGE_BLOCK_BYTES
             || read_bytes >= MAX_PAGE_READ_BYTES;
         if is_full {
-            page.next = Some(next_query);
+            page.next_page_query = Some(next_query);
             break;
         }
 
-        let (ProofItem::Block(height) | ProofItem::Header(height)) = item;
+        let (RequiredProofItem::Block(height) | RequiredProofItem::Header(height)) = item;
         let raw = read_block(chain, height)?;
         read_bytes += raw.size();
 
         match item {
-            ProofItem::Block(_) => {
+            RequiredProofItem::Block(_) => {
                 let block = LightBlock::encode(&raw)?;
                 block_bytes += block.size();
                 page.blocks.push(block);
-                next_query.after = Some(height);
+                next_query.blocks_known_up_to = Some(height);
             }
-            ProofItem::Header(_) => {
+            RequiredProofItem::Header(_) => {
                 let header = peek_header(&raw.block)?;
-                page.headers.push(alloy_rlp::encode(header).into());
-                next_query.below = Some(height);
+                page.ancestor_headers.push(alloy_rlp::encode(header).into());
+                next_query.headers_known_down_to = Some(height);
             }
         }
     }
     Ok(())
 }
 
-fn read_block(chain: &Chain, height: Height) -> Result<RawBlock, Unprovable> {
+fn read_block(chain: &Chain, height: Height) -> Result<RawBlock, ReceiptUnprovable> {
     chain
         .raw_blocks(height, 1, 1)?
         .pop()
-        .ok_or(Unprovable::NotHeld(height))
+        .ok_or(ReceiptUnprovable::NotHeld(height))
 }
 
 /// Returns the chain's genesis without its accounts.
-fn genesis_of(chain: &Chain) -> Result<ClaimedGenesis, Unprovable> {
+fn genesis_of(chain: &Chain) -> Result<ClaimedGenesis, ReceiptUnprovable> {
     let spec = chain.spec();
     let excerpt = spec
         .excerpt
         .clone()
         .or_else(|| GenesisExcerpt::of(&spec.genesis, None));
     Ok(ClaimedGenesis {
-        document: excerpt.ok_or(Unprovable::NoGenesis)?,
+        document: excerpt.ok_or(ReceiptUnprovable::NoGenesis)?,
         state_root: spec.genesis_block.header.state_root,
     })
 }
 
 /// Returns the trie paths to the transaction at `index`, its receipt and the previous receipt.
-fn prove_inclusion(stored: &StoredBlock, index: usize) -> Inclusion {
+fn prove_inclusion(stored: &StoredBlock, index: usize) -> ReceiptInclusionProof {
     let [transaction] = build_paths(&stored.block.transactions, |tx| tx.raw().clone(), [index]);
     let [previous, receipt] = build_paths(
         &stored.receipts,
@@ -207,12 +211,12 @@ fn prove_inclusion(stored: &StoredBlock, index: usize) -> Inclusion {
         [index.saturating_sub(1), index],
     );
 
-    Inclusion {
+    ReceiptInclusionProof {
         height: Height(stored.block.header.number),
-        index: index as u32,
-        transaction,
-        receipt,
-        previous_receipt: if index == 0 { Vec::new() } else { previous },
+        transaction_index: index as u32,
+        transaction_trie_path: transaction,
+        receipt_trie_path: receipt,
+        previous_receipt_trie_path: if index == 0 { Vec::new() } else { previous },
     }
 }
 
@@ -226,7 +230,7 @@ fn lowest_block_to_link(
     epoch_blocks: &[Height],
     receipt_height: Height,
     trusted_height: Height,
-) -> Result<Height, Unprovable> {
+) -> Result<Height, ReceiptUnprovable> {
     let mut candidates = epoch_blocks
         .iter()
         .rev()

@@ -30,21 +30,25 @@ pub struct VerifiedReceipt {
     /// Hash of the block.
     pub block_hash: B256,
     /// Index of the transaction in the block.
-    pub index: u32,
+    #[serde(rename = "index")]
+    pub transaction_index: u32,
     /// Time of the block, in seconds since 1970.
     pub timestamp: u64,
     /// Whether the block is the trusted block, or is proven by parent hashes to be its ancestor.
-    pub is_ancestor: bool,
+    #[serde(rename = "is_ancestor")]
+    pub is_ancestor_of_trusted_block: bool,
     /// What made the block final. `None` if the trusted block proves this block but not the
     /// genesis, so that the validators are unknown.
-    pub finality: Option<Finality>,
+    #[serde(rename = "finality")]
+    pub finality_evidence: Option<FinalityEvidence>,
     /// What had to be trusted besides the genesis hash or the trusted block.
-    pub assumptions: Vec<Assumption>,
+    #[serde(rename = "assumptions")]
+    pub trust_assumptions: Vec<TrustAssumption>,
 }
 
 /// What made a block final.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Finality {
+pub struct FinalityEvidence {
     /// EIP-155 ID of the chain.
     pub chain_id: u64,
     /// Hash of its genesis document.
@@ -52,19 +56,22 @@ pub struct Finality {
     /// The epoch that decided or adopted the block.
     pub epoch: Epoch,
     /// Number of validators in that epoch.
-    pub validators: usize,
+    #[serde(rename = "validators")]
+    pub validator_count: usize,
     /// The validators whose signatures were verified: precommits, or acknowledgements of the record
     /// that adopted the block.
     pub signers: Vec<Member>,
     /// Whether a recovery adopted the block.
-    pub adopted: bool,
+    #[serde(rename = "adopted")]
+    pub was_adopted_by_recovery: bool,
     /// The changes of epoch from the genesis up to that epoch.
-    pub changes: Vec<ProvenChange>,
+    #[serde(rename = "changes")]
+    pub epoch_changes: Vec<ProvenEpochChange>,
 }
 
 /// A change of epoch that the proof shows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct ProvenChange {
+pub struct ProvenEpochChange {
     /// The new epoch.
     pub epoch: Epoch,
     /// Height of the last block before the new epoch.
@@ -72,20 +79,31 @@ pub struct ProvenChange {
     /// The kind of the new epoch's record.
     pub kind: RecordKind,
     /// Validators that gained a seat.
-    pub joined: Vec<NodeId>,
+    #[serde(rename = "joined")]
+    pub joined_validators: Vec<NodeId>,
     /// Validators that lost their seat.
-    pub left: Vec<NodeId>,
+    #[serde(rename = "left")]
+    pub departed_validators: Vec<NodeId>,
 }
 
-impl ProvenChange {
+impl ProvenEpochChange {
     /// Returns what must be trusted to accept this change. Returns `None` for the genesis, and for
     /// a change that a quorum of the previous validators decided.
-    pub(super) fn assumption(&self) -> Option<Assumption> {
+    pub(super) fn assumption(&self) -> Option<TrustAssumption> {
         let Self { epoch, height, .. } = *self;
         match self.kind {
-            RecordKind::Recovery => Some(Assumption::Recovery { epoch, height }),
-            RecordKind::Forced => Some(Assumption::AcceptedLoss { epoch, height }),
-            RecordKind::Restart => Some(Assumption::Restore { epoch, height }),
+            RecordKind::Recovery => Some(TrustAssumption::Recovery {
+                epoch,
+                last_block_before: height,
+            }),
+            RecordKind::Forced => Some(TrustAssumption::AcceptedLoss {
+                epoch,
+                last_block_before: height,
+            }),
+            RecordKind::Restart => Some(TrustAssumption::Restore {
+                epoch,
+                last_block_before: height,
+            }),
             RecordKind::Genesis
             | RecordKind::Planned
             | RecordKind::Fork(_)
@@ -97,32 +115,35 @@ impl ProvenChange {
 /// Something that a proof rests on and cannot show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "code", rename_all = "snake_case")]
-pub enum Assumption {
+pub enum TrustAssumption {
     /// The survivors of a quorum recovery were honest.
     Recovery {
         /// The epoch that the recovery began.
         epoch: Epoch,
         /// The last block before that epoch.
-        height: Height,
+        #[serde(rename = "height")]
+        last_block_before: Height,
     },
     /// A forced recovery, which may have dropped final blocks, was legitimate.
     AcceptedLoss {
         /// The epoch that the forced recovery began.
         epoch: Epoch,
         /// The last block before that epoch.
-        height: Height,
+        #[serde(rename = "height")]
+        last_block_before: Height,
     },
     /// A restore, which may have dropped final blocks, was legitimate.
     Restore {
         /// The epoch that the restore began.
         epoch: Epoch,
         /// The last block before that epoch.
-        height: Height,
+        #[serde(rename = "height")]
+        last_block_before: Height,
     },
     /// The keys of former validators signed no other history, and this history was not abandoned.
     FormerKeys,
     /// The listed signers and epochs are genuine. The trusted block proves the receipt, but not its
-    /// [`Finality`]: former validators could sign the same block again.
+    /// [`FinalityLatency`]: former validators could sign the same block again.
     Signers,
     /// No validator of the receipt's epoch has left since. The trusted block carries that epoch's
     /// record, and the proof shows no validator leaving, but a proof may omit later epochs.
@@ -132,12 +153,12 @@ pub enum Assumption {
     },
 }
 
-impl fmt::Display for Assumption {
+impl fmt::Display for TrustAssumption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Recovery { epoch, height } => write!(f, "the survivors of the quorum recovery at block {height} (epoch {epoch}) were honest"),
-            Self::AcceptedLoss { epoch, height } => write!(f, "the data loss after block {height} (epoch {epoch}) was legitimately accepted"),
-            Self::Restore { epoch, height } => write!(f, "the restore to block {height} (epoch {epoch}), which dropped any later blocks, was legitimate"),
+            Self::Recovery { epoch, last_block_before: height } => write!(f, "the survivors of the quorum recovery at block {height} (epoch {epoch}) were honest"),
+            Self::AcceptedLoss { epoch, last_block_before: height } => write!(f, "the data loss after block {height} (epoch {epoch}) was legitimately accepted"),
+            Self::Restore { epoch, last_block_before: height } => write!(f, "the restore to block {height} (epoch {epoch}), which dropped any later blocks, was legitimate"),
             Self::FormerKeys => f.write_str("the keys of former validators were not misused, and no later restore or accepted loss dropped the block"),
             Self::Signers => f.write_str("only for the signers and epochs shown: the keys of former validators were not misused"),
             Self::ValidatorsRemain { epoch } => write!(f, "no validator of epoch {epoch} has left since"),

@@ -10,15 +10,15 @@ use std::{collections::BTreeMap, sync::Arc};
 use alloy_consensus::{Header, ReceiptEnvelope, Transaction as _};
 use alloy_eips::eip2718::Decodable2718;
 use alloy_primitives::{B256, Bytes};
-use axolotl_common::{BlockProof, Epoch, Hash, Height, Member, NodeId, ValidatorSet};
+use axolotl_common::{Epoch, FinalityProof, Hash, Height, Member, NodeId, ValidatorSet};
 use axolotl_ledger::{
     ChainSpec, Transaction,
     block::{has_record, mix_hash},
 };
 
 use super::{
-    Assumption, ClaimedGenesis, Finality, Inclusion, LightBlock, ProofError, ProvenChange,
-    ReceiptProof, VerifiedReceipt, paths::verify_path,
+    ClaimedGenesis, FinalityEvidence, LightBlock, ProofError, ProvenEpochChange,
+    ReceiptInclusionProof, ReceiptProof, TrustAssumption, VerifiedReceipt, paths::verify_path,
 };
 use crate::{TrustedBlock, epochs::validator_set_of, follow::EpochFollower};
 
@@ -35,7 +35,7 @@ pub fn verify(
         return Err(ProofError::NoTrust);
     }
     let (Some(stated_genesis), Some(inclusion), None) =
-        (&proof.genesis, &proof.inclusion, proof.next)
+        (&proof.genesis, &proof.inclusion, proof.next_page_query)
     else {
         return Err(ProofError::malformed("a page is missing"));
     };
@@ -59,9 +59,9 @@ pub fn verify(
     let mut is_genesis_authentic = genesis_hash.is_some();
     let mut is_ancestor = false;
     let mut has_ancestor_with_record = false;
-    let mut key_assumption = Assumption::FormerKeys;
+    let mut key_assumption = TrustAssumption::FormerKeys;
     if let Some(trusted) = trusted_block {
-        let ancestors = walk.lowest_ancestor(trusted, &proof.headers)?..=trusted.height;
+        let ancestors = walk.lowest_ancestor(trusted, &proof.ancestor_headers)?..=trusted.height;
         is_ancestor = ancestors.contains(&height);
         has_ancestor_with_record = walk
             .blocks
@@ -82,20 +82,26 @@ pub fn verify(
             // If the trusted block names the validators who certified the receipt, the keys of
             // former validators matter only once one of these validators has left.
             let epoch = finality.epoch;
-            let names_signers = followed_block.record_epoch == Some(epoch) && !finality.adopted;
+            let names_signers =
+                followed_block.record_epoch == Some(epoch) && !finality.was_adopted_by_recovery;
             if names_signers && !walk.has_validator_left_after(epoch) {
-                key_assumption = Assumption::ValidatorsRemain { epoch };
+                key_assumption = TrustAssumption::ValidatorsRemain { epoch };
             }
         }
     }
 
     let mut assumptions = Vec::new();
     if !is_ancestor {
-        assumptions.extend(finality.changes.iter().filter_map(ProvenChange::assumption));
+        assumptions.extend(
+            finality
+                .epoch_changes
+                .iter()
+                .filter_map(ProvenEpochChange::assumption),
+        );
         assumptions.push(key_assumption);
     } else if is_genesis_authentic && !has_ancestor_with_record {
         // Parent hashes prove the receipt, but only signatures prove the signers that are reported.
-        assumptions.push(Assumption::Signers);
+        assumptions.push(TrustAssumption::Signers);
     }
 
     let IncludedReceipt {
@@ -116,11 +122,11 @@ pub fn verify(
         logs: receipt.logs().to_vec(),
         height,
         block_hash: header.hash_slow(),
-        index: inclusion.index,
+        transaction_index: inclusion.transaction_index,
         timestamp: header.timestamp,
-        is_ancestor,
-        finality: is_genesis_authentic.then_some(finality),
-        assumptions,
+        is_ancestor_of_trusted_block: is_ancestor,
+        finality_evidence: is_genesis_authentic.then_some(finality),
+        trust_assumptions: assumptions,
     })
 }
 
@@ -152,20 +158,26 @@ struct IncludedReceipt {
 fn verify_inclusion(
     spec: &ChainSpec,
     header: &Header,
-    inclusion: &Inclusion,
+    inclusion: &ReceiptInclusionProof,
 ) -> Option<IncludedReceipt> {
-    let index = inclusion.index as usize;
-    let encoded_tx = verify_path(header.transactions_root, index, &inclusion.transaction)?;
+    let index = inclusion.transaction_index as usize;
+    let encoded_tx = verify_path(
+        header.transactions_root,
+        index,
+        &inclusion.transaction_trie_path,
+    )?;
     let tx = Transaction::decode(encoded_tx, spec.chain.id).ok()?;
 
     let receipt_at = |index: usize, path: &[Bytes]| {
         let encoded_receipt = verify_path(header.receipts_root, index, path)?;
         ReceiptEnvelope::decode_2718_exact(encoded_receipt).ok()
     };
-    let receipt = receipt_at(index, &inclusion.receipt)?;
+    let receipt = receipt_at(index, &inclusion.receipt_trie_path)?;
 
     let gas_before = match index.checked_sub(1) {
-        Some(previous) => receipt_at(previous, &inclusion.previous_receipt)?.cumulative_gas_used(),
+        Some(previous) => {
+            receipt_at(previous, &inclusion.previous_receipt_trie_path)?.cumulative_gas_used()
+        }
         None => 0,
     };
     let gas_used = receipt.cumulative_gas_used().checked_sub(gas_before)?;
@@ -182,7 +194,7 @@ struct ProofWalk {
     follower: EpochFollower,
     /// The genesis block, and the blocks that were followed.
     blocks: BTreeMap<Height, FollowedProofBlock>,
-    changes: Vec<ProvenChange>,
+    epoch_changes: Vec<ProvenEpochChange>,
 }
 
 /// What is needed of a followed block to compare it with the trusted block's ancestors.
@@ -206,12 +218,12 @@ impl ProofWalk {
         Self {
             blocks: BTreeMap::from([(spec.origin().height(), genesis)]),
             follower: EpochFollower::new(spec),
-            changes: Vec::new(),
+            epoch_changes: Vec::new(),
         }
     }
 
     /// Verifies the next block of the proof. Returns its header and its proof of finality.
-    fn follow(&mut self, light_block: &LightBlock) -> Result<(Header, BlockProof), ProofError> {
+    fn follow(&mut self, light_block: &LightBlock) -> Result<(Header, FinalityProof), ProofError> {
         let (raw, block) = light_block.decode()?;
         let height = raw.proof.height();
         let mut old_validators = Arc::clone(&self.follower.tip().head.validators);
@@ -235,7 +247,7 @@ impl ProofWalk {
         }
 
         // Records take effect in this order: below the block, in the block, and by adopting it.
-        let records_below = raw.records.iter().map(|signed| &**signed);
+        let records_below = raw.epoch_records.iter().map(|signed| &**signed);
         let all_records = records_below
             .chain(&carried_record)
             .chain(raw.proof.record());
@@ -253,12 +265,12 @@ impl ProofWalk {
             } else {
                 record.base_height
             };
-            self.changes.push(ProvenChange {
+            self.epoch_changes.push(ProvenEpochChange {
                 epoch: record.number,
                 height: last_height_before_epoch,
                 kind: record.kind.clone(),
-                joined: members_only_in(&new_validators, &old_validators),
-                left: members_only_in(&old_validators, &new_validators),
+                joined_validators: members_only_in(&new_validators, &old_validators),
+                departed_validators: members_only_in(&old_validators, &new_validators),
             });
             old_validators = Arc::new(new_validators);
         }
@@ -273,13 +285,13 @@ impl ProofWalk {
 
     /// Describes the proof of the block that was followed last. Every signer in it is genuine,
     /// because the follower refuses a proof with any invalid precommit or acknowledgement.
-    fn finality(&self, proof: &BlockProof) -> Option<Finality> {
+    fn finality(&self, proof: &FinalityProof) -> Option<FinalityEvidence> {
         let (epoch, signer_keys): (_, Vec<_>) = match proof {
-            BlockProof::Certificate(certificate) => {
+            FinalityProof::Certificate(certificate) => {
                 let keys = certificate.signatures.iter().map(|(key, _)| key);
                 (certificate.epoch, keys.collect())
             }
-            BlockProof::Record(signed) => {
+            FinalityProof::Record(signed) => {
                 let keys = signed.acknowledgements.iter().map(|ack| &ack.member);
                 (signed.record.number, keys.collect())
             }
@@ -288,25 +300,28 @@ impl ProofWalk {
         let validators = self.follower.tip().validator_sets.get(&epoch)?;
         let has_signed = |member: &&Member| signer_keys.contains(&&member.public_key);
         let signers = validators.members().iter().filter(has_signed);
-        let changes = self.changes.iter().filter(|change| change.epoch <= epoch);
+        let changes = self
+            .epoch_changes
+            .iter()
+            .filter(|change| change.epoch <= epoch);
 
         let chain = self.follower.spec().chain;
-        Some(Finality {
+        Some(FinalityEvidence {
             chain_id: chain.id.0,
-            genesis_hash: chain.genesis,
+            genesis_hash: chain.genesis_hash,
             epoch,
-            validators: validators.len(),
+            validator_count: validators.len(),
             signers: signers.cloned().collect(),
-            adopted: proof.record().is_some(),
-            changes: changes.cloned().collect(),
+            was_adopted_by_recovery: proof.record().is_some(),
+            epoch_changes: changes.cloned().collect(),
         })
     }
 
     /// Returns whether the proof shows a validator losing its seat in an epoch after `epoch`.
     fn has_validator_left_after(&self, epoch: Epoch) -> bool {
-        self.changes
+        self.epoch_changes
             .iter()
-            .any(|change| change.epoch > epoch && !change.left.is_empty())
+            .any(|change| change.epoch > epoch && !change.departed_validators.is_empty())
     }
 
     /// Follows parent hashes down from the trusted block, and returns the height that they reach.

@@ -2,7 +2,8 @@ use std::{fs, path::Path, sync::Arc, time::Duration};
 
 use alloy_primitives::{B256, Bytes};
 use axolotl_common::{
-    Approval, BlockProof, Decision, Epoch, EpochRecord, Hash, Height, Member, OfflineKeys,
+    ApprovableDecision, Approval, Epoch, EpochRecord, FinalityProof, Hash, Height, Member,
+    OfflineKeys,
     membership::RecordKind,
     recovery::{InvalidRecord, RecordRejection, StatedLock},
 };
@@ -21,7 +22,7 @@ use crate::{
 
 fn options() -> StorageOptions {
     StorageOptions {
-        checkpoint_blocks: u64::MAX,
+        blocks_per_checkpoint: u64::MAX,
         checkpoint_interval: Duration::from_secs(3_600),
         ..StorageOptions::default()
     }
@@ -44,14 +45,14 @@ fn locked(chain: &Chain, requests: Vec<Bytes>, carries: Option<Epoch>) -> (Bytes
 }
 
 /// Why a record or draft has no place.
-fn misplaced<T: std::fmt::Debug>(outcome: Result<T, RecordError>) -> RecordRejection {
+fn misplaced<T: std::fmt::Debug>(outcome: Result<T, RecordActivationError>) -> RecordRejection {
     match outcome {
-        Err(RecordError::Rejected(why)) => why,
+        Err(RecordActivationError::Rejected(why)) => why,
         other => panic!("{other:?}"),
     }
 }
 
-fn activated(outcome: Result<RecordActivation, RecordError>) -> Option<Arc<StoredBlock>> {
+fn activated(outcome: Result<RecordActivation, RecordActivationError>) -> Option<Arc<StoredBlock>> {
     match outcome {
         Ok(RecordActivation::TookEffect { adopted }) => adopted,
         other => panic!("not activated: {other:?}"),
@@ -68,7 +69,9 @@ fn standing(chain: &Chain) -> impl PartialEq + std::fmt::Debug + use<> {
         head.previous_validators
             .as_ref()
             .map(|set| set.record_hash()),
-        head.due_record.as_ref().map(|due| due.record.clone()),
+        head.record_awaiting_next_block
+            .as_ref()
+            .map(|due| due.record.clone()),
         (head.last_builder, head.certificate.is_some()),
         (*chain.validator_sets()).clone(),
         chain.recovery().newest_record(),
@@ -119,7 +122,7 @@ fn a_recovery_record_that_adopts_no_block_takes_effect_at_the_head() {
     chain.append(first, certificate).unwrap();
     chain.publish().unwrap();
     let head = chain.head();
-    assert!(head.due_record.is_none() && head.previous_validators.is_none());
+    assert!(head.record_awaiting_next_block.is_none() && head.previous_validators.is_none());
     assert_eq!(head.validators.epoch(), Epoch(5));
     grow_by(&chain, 6, &[1, 2, 5]);
     assert!(matches!(
@@ -128,9 +131,9 @@ fn a_recovery_record_that_adopts_no_block_takes_effect_at_the_head() {
     ));
     let chain = reopened(dir.path(), chain);
     let raw = chain.raw_blocks(Height(1), 10, 1 << 20).unwrap();
-    let ahead: Vec<usize> = raw.iter().map(|raw| raw.records.len()).collect();
+    let ahead: Vec<usize> = raw.iter().map(|raw| raw.epoch_records.len()).collect();
     assert_eq!(ahead, [0, 0, 0, 1, 0, 0]);
-    assert_eq!(*raw[3].records[0], record);
+    assert_eq!(*raw[3].epoch_records[0], record);
 }
 
 #[test]
@@ -163,7 +166,7 @@ fn a_staged_draft_is_durable_and_leaves_the_chain_unchanged() {
     let expected = StoredDraft {
         ballot: ballot(3),
         draft: draft.clone(),
-        block: Some(block.clone()),
+        adopted_block: Some(block.clone()),
     };
     assert_eq!(chain.recovery().staged().as_deref(), Some(&expected));
     let chain = reopened(dir.path(), chain);
@@ -179,7 +182,10 @@ fn a_staged_draft_is_durable_and_leaves_the_chain_unchanged() {
             .stage(ballot(attempt), &other, None)
             .unwrap();
         let staged = chain.recovery().staged().unwrap();
-        assert_eq!((staged.ballot, &staged.block), (ballot(attempt), &None));
+        assert_eq!(
+            (staged.ballot, &staged.adopted_block),
+            (ballot(attempt), &None)
+        );
         assert_eq!(staged.draft, other);
     }
     // A block decided meanwhile does not remove it; the next start of the chain keeps it too.
@@ -198,7 +204,13 @@ fn an_adopted_block_becomes_final_with_the_recovery_record_as_its_proof() {
         if given {
             let behind = misplaced(chain.recovery().activate(&record, None));
             let (base, head) = (Height(4), Height(3));
-            assert_eq!(behind, RecordRejection::ChainBehind { base, head });
+            assert_eq!(
+                behind,
+                RecordRejection::ChainBehind {
+                    record_base_height: base,
+                    local_head_height: head
+                }
+            );
         } else {
             chain
                 .recovery()
@@ -220,7 +232,7 @@ fn an_adopted_block_becomes_final_with_the_recovery_record_as_its_proof() {
         assert_eq!(head.hash, adopted.hash);
         assert!(chain.recovery().staged().is_none());
         let stored = chain.block(Height(4)).unwrap().unwrap();
-        let by_record = |proof: Option<BlockProof>| proof.and_then(|p| p.record().cloned());
+        let by_record = |proof: Option<FinalityProof>| proof.and_then(|p| p.record().cloned());
         assert_eq!(by_record(stored.proof.clone()), Some(record.clone()));
         assert_eq!(stored.receipts.len(), 2);
 
@@ -251,7 +263,7 @@ fn the_chain_continues_after_a_crash_at_any_step_of_activating_a_record() {
     // The adopted block is logged and synced, with the record in it, and nothing more.
     let decoded = Block::decode(&block, CHAIN_ID.into(), &|_| None).unwrap();
     let executed = chain.execute(decoded, &Unlimited).unwrap();
-    let proof = BlockProof::Record(Box::new(record.clone()));
+    let proof = FinalityProof::Record(Box::new(record.clone()));
     chain.shared.log_executed_block(&executed, &proof).unwrap();
     let written = copied(dir.path());
     chain.shared.block_log.sync().unwrap();
@@ -378,7 +390,7 @@ fn planned_request(chain: &Chain) -> (Hash, Bytes) {
     let record = EpochRecord {
         number: Epoch(2),
         kind: RecordKind::Planned,
-        succeeds: chain.head().validators.record_hash(),
+        predecessor_hash: chain.head().validators.record_hash(),
         members: [2, 3, 4, 5].map(member).to_vec(),
         base_height: chain.head().height(),
         expiry_height: None,
@@ -414,7 +426,7 @@ fn a_recovery_must_succeed_the_planned_epoch_that_its_adopted_block_begins() {
     };
     unsealed.members = [2, 3, 5, 6].map(member).to_vec();
     let silent = StatedLock {
-        carries: None,
+        carried_record_epoch: None,
         ..lock.clone()
     };
     let old = chain.head().validators.record_hash();
@@ -429,7 +441,7 @@ fn a_recovery_must_succeed_the_planned_epoch_that_its_adopted_block_begins() {
         assert!(
             matches!(
                 refused,
-                Err(RecordError::Rejected(RecordRejection::Invalid(_)))
+                Err(RecordActivationError::Rejected(RecordRejection::Invalid(_)))
             ),
             "{refused:?}"
         );
@@ -439,7 +451,9 @@ fn a_recovery_must_succeed_the_planned_epoch_that_its_adopted_block_begins() {
         assert!(
             matches!(
                 refused,
-                Err(RecordError::Rejected(RecordRejection::AdoptedBlock(_)))
+                Err(RecordActivationError::Rejected(
+                    RecordRejection::AdoptedBlock(_)
+                ))
             ),
             "{refused:?}"
         );
@@ -509,7 +523,7 @@ fn after_two_recoveries_at_one_height_the_next_block_carries_the_second_record()
     let chain = reopened(dir.path(), chain);
     let raw = chain.raw_blocks(Height(4), 1, 1 << 20).unwrap().remove(0);
     let ahead: Vec<_> = raw
-        .records
+        .epoch_records
         .iter()
         .map(|record| (**record).clone())
         .collect();
@@ -569,7 +583,7 @@ fn a_forced_record_needs_approvals_from_a_threshold_of_offline_keys() {
     let kind = RecordKind::Forced;
     let mut record = sign(&chain, EpochRecord { kind, ..draft }, &[1, 5, 6]);
     let approval = |seed, epoch| {
-        let decision = Decision::DataLoss { epoch };
+        let decision = ApprovableDecision::DataLoss { lost_epoch: epoch };
         Approval::new(&chain.spec().chain, &decision, &key(seed))
     };
     // One holder; the same twice; another one for another epoch; a stranger.

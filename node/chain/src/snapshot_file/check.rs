@@ -16,7 +16,7 @@ use axolotl_ledger::{
 use super::{EpochBlockSink, OlderBlockSink, StatePartSink};
 use crate::{
     RawBlock, StateSyncFault, StorageError, UnverifiedBlock,
-    ancestry::{AncestryVerifier, CertificateVerification, LowestBlock},
+    ancestry::{AncestryVerifier, CertificateVerification, LowestVerifiedBlock},
     follow::EpochFollower,
     shared::decode_verified_receipts,
 };
@@ -39,7 +39,7 @@ impl ProvenEpochs {
 }
 
 /// Verifies the blocks that begin epochs.
-pub(super) struct EpochCheck<'a> {
+pub(super) struct SnapshotEpochVerifier<'a> {
     spec: Arc<ChainSpec>,
     follower: EpochFollower,
     /// Verifies the older blocks. `None` if that is left to the receiver of the file.
@@ -49,7 +49,7 @@ pub(super) struct EpochCheck<'a> {
     proven: &'a mut ProvenEpochs,
 }
 
-impl<'a> EpochCheck<'a> {
+impl<'a> SnapshotEpochVerifier<'a> {
     /// Starts at the genesis. Fills `proven` once the target block is verified.
     pub(super) fn new(spec: Arc<ChainSpec>, proven: &'a mut ProvenEpochs) -> Self {
         let follower = EpochFollower::new(spec.clone());
@@ -74,7 +74,7 @@ impl<'a> EpochCheck<'a> {
     /// Collects the epoch records that came with a verified block.
     fn collect_records(&mut self, block: &RawBlock) {
         let records_between_blocks = block
-            .records
+            .epoch_records
             .iter()
             .map(|signed| SignedRecord::clone(signed));
         let adopting_record = block.proof.record().cloned();
@@ -95,15 +95,15 @@ impl<'a> EpochCheck<'a> {
     fn order_records(&mut self) {
         let mut record_hash = self.follower.tip().head.validators.record_hash();
         while let Some(signed) = self.collected_records.remove(&record_hash) {
-            record_hash = signed.record.succeeds;
+            record_hash = signed.record.predecessor_hash;
             self.proven.records.push(signed);
         }
         self.proven.records.reverse();
     }
 }
 
-impl EpochBlockSink for EpochCheck<'_> {
-    type State = StateCheck;
+impl EpochBlockSink for SnapshotEpochVerifier<'_> {
+    type State = SnapshotStateVerifier;
 
     fn height(&self) -> Height {
         self.follower.tip().head.height()
@@ -122,7 +122,7 @@ impl EpochBlockSink for EpochCheck<'_> {
         mut self,
         target: &RawBlock,
         receipts: Option<&Bytes>,
-    ) -> Result<StateCheck, StateSyncFault> {
+    ) -> Result<SnapshotStateVerifier, StateSyncFault> {
         let (block, verified) = self.follower.end_at(target)?;
         self.collect_records(&verified);
         self.order_records();
@@ -131,8 +131,8 @@ impl EpochBlockSink for EpochCheck<'_> {
         // The receipts are only verified, not kept.
         decode_verified_receipts(&block, receipts)?;
 
-        Ok(StateCheck {
-            oldest: LowestBlock {
+        Ok(SnapshotStateVerifier {
+            lowest_verified_block: LowestVerifiedBlock {
                 height: Height(block.header.number),
                 parent_hash: block.header.parent_hash,
             },
@@ -144,18 +144,18 @@ impl EpochBlockSink for EpochCheck<'_> {
 }
 
 /// Verifies the parts of a state.
-pub(super) struct StateCheck {
+pub(super) struct SnapshotStateVerifier {
     download: Download,
     /// Hashes of the contract code that was received. A joining node requests each code only once,
     /// and this check must make the same requests. The verified state bounds the size of the set.
     received_code_hashes: BTreeSet<B256>,
     ancestry: Option<AncestryVerifier>,
     /// The target block, below which the older blocks continue.
-    oldest: LowestBlock,
+    lowest_verified_block: LowestVerifiedBlock,
 }
 
-impl StatePartSink for StateCheck {
-    type Older = OlderBlocksCheck;
+impl StatePartSink for SnapshotStateVerifier {
+    type Older = OlderBlocksVerifier;
 
     fn next_request(&mut self) -> Option<PartRequest> {
         self.download.next_request()
@@ -172,26 +172,26 @@ impl StatePartSink for StateCheck {
         self.download.progress()
     }
 
-    fn finish(self) -> Result<OlderBlocksCheck, StateSyncFault> {
-        Ok(OlderBlocksCheck {
+    fn finish(self) -> Result<OlderBlocksVerifier, StateSyncFault> {
+        Ok(OlderBlocksVerifier {
             ancestry: self.ancestry,
-            oldest: self.oldest,
+            lowest_verified_block: self.lowest_verified_block,
         })
     }
 }
 
 /// Verifies older blocks.
-pub(super) struct OlderBlocksCheck {
+pub(super) struct OlderBlocksVerifier {
     ancestry: Option<AncestryVerifier>,
     /// The lowest block that is verified so far.
-    oldest: LowestBlock,
+    lowest_verified_block: LowestVerifiedBlock,
 }
 
-impl OlderBlockSink for OlderBlocksCheck {
+impl OlderBlockSink for OlderBlocksVerifier {
     fn add(&mut self, blocks: &[UnverifiedBlock]) -> Result<(), StorageError> {
         if let Some(ancestry) = &self.ancestry {
-            let (_, lowest) = ancestry.verify(self.oldest, blocks, &|_| None)?;
-            self.oldest = lowest;
+            let (_, lowest) = ancestry.verify(self.lowest_verified_block, blocks, &|_| None)?;
+            self.lowest_verified_block = lowest;
         }
         Ok(())
     }

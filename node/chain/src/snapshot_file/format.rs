@@ -11,7 +11,7 @@
 //! | 2 | the receipts of the target block, if there are any |
 //! | 3 | a batch of older blocks, which ascend and end directly below the previous batch |
 //! | 4 | [`SnapshotTotals`]; the file ends here |
-//! | 5 | [`FailuresByHeight`], after each record of kind 2 or 3; not in version 1 |
+//! | 5 | [`RevertReasonsByHeight`], after each record of kind 2 or 3; not in version 1 |
 //!
 //! Numbers are little-endian. Nothing is compressed, because the state's keys are hashes, which do
 //! not compress.
@@ -22,7 +22,7 @@ use std::{
 };
 
 use alloy_primitives::B256;
-use axolotl_common::{BlockProof, Height, limits::MAX_BLOCK_RECORD_BYTES};
+use axolotl_common::{FinalityProof, Height, limits::MAX_BLOCK_RECORD_BYTES};
 use borsh::{BorshDeserialize, BorshSerialize};
 use crc32c::{crc32c, crc32c_append};
 
@@ -52,7 +52,7 @@ pub(super) enum SnapshotRecordKind {
 pub(super) struct SnapshotTotals {
     pub(super) accounts: u64,
     pub(super) slots: u64,
-    pub(super) epochs: u64,
+    pub(super) epoch_block_count: u64,
     pub(super) older_blocks: u64,
 }
 
@@ -60,19 +60,19 @@ pub(super) struct SnapshotTotals {
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(super) struct SnapshotFileBlock {
     pub(super) block: Vec<u8>,
-    pub(super) proof: BlockProof,
+    pub(super) proof: FinalityProof,
     pub(super) receipts: Option<Vec<u8>>,
 }
 
 /// Joins each block with its failures, into the form that backfill takes.
 pub(super) fn with_failures(
     blocks: Vec<SnapshotFileBlock>,
-    mut failures: FailuresByHeight,
+    mut failures: RevertReasonsByHeight,
 ) -> Vec<UnverifiedBlock> {
     blocks
         .into_iter()
         .map(|old_block| UnverifiedBlock {
-            failures: failures.remove(&old_block.proof.height()),
+            revert_reasons: failures.remove(&old_block.proof.height()),
             block: old_block.block.into(),
             proof: old_block.proof,
             receipts: old_block.receipts.map(Into::into),
@@ -81,7 +81,7 @@ pub(super) fn with_failures(
 }
 
 /// Encoded [failures](axolotl_ledger::failures), by the height of their block.
-pub(super) type FailuresByHeight = BTreeMap<Height, Vec<u8>>;
+pub(super) type RevertReasonsByHeight = BTreeMap<Height, Vec<u8>>;
 
 /// Writes the header and the records of a snapshot file.
 pub(super) struct RecordWriter<W: Write> {
@@ -236,7 +236,7 @@ impl<R: Read> RecordReader<R> {
     /// Reads the target block and its failures from the start of the file, without verifying them.
     pub(super) fn read_target_block(
         &mut self,
-    ) -> Result<(SnapshotFileBlock, FailuresByHeight), SnapshotFileError> {
+    ) -> Result<(SnapshotFileBlock, RevertReasonsByHeight), SnapshotFileError> {
         let first_offset = self.position;
         let SnapshotAnswer::Head(target) = self.ask(SnapshotRequest::Head(None))? else {
             return Err(SnapshotFileError::Damaged(first_offset));
@@ -329,10 +329,10 @@ impl<R: Read> SnapshotFileSource for RecordReader<R> {
         self.read_value(SnapshotRecordKind::Receipts)
     }
 
-    fn failures(&mut self) -> Result<FailuresByHeight, SnapshotFileError> {
+    fn failures(&mut self) -> Result<RevertReasonsByHeight, SnapshotFileError> {
         // Files of version 1 have no records of failures.
         if self.version == 1 {
-            return Ok(FailuresByHeight::new());
+            return Ok(RevertReasonsByHeight::new());
         }
         self.read_value(SnapshotRecordKind::Failures)
     }

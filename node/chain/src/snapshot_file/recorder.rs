@@ -8,8 +8,8 @@ use axolotl_storage::{block_log::failed_count, state_store::Base};
 use super::{
     SnapshotFileError, SnapshotFileSource,
     format::{
-        FailuresByHeight, MAX_RECORD_BYTES, RecordWriter, SnapshotFileBlock, SnapshotRecordKind,
-        SnapshotTotals,
+        MAX_RECORD_BYTES, RecordWriter, RevertReasonsByHeight, SnapshotFileBlock,
+        SnapshotRecordKind, SnapshotTotals,
     },
 };
 use crate::{
@@ -39,11 +39,11 @@ pub(super) struct SnapshotRecorder<'a, W: Write> {
     base: Option<Arc<Base>>,
     file: RecordWriter<W>,
     /// Whether the older blocks are recorded too.
-    with_blocks: bool,
+    includes_older_blocks: bool,
     /// Height of the lowest block that is recorded so far.
     lowest_height: Height,
     /// Failures of the blocks that were recorded last, until they are written too.
-    unwritten_failures: FailuresByHeight,
+    unwritten_revert_reasons: RevertReasonsByHeight,
     proof_check: StoredProofVerifier<'a>,
     /// Height of the target block.
     target_height: Height,
@@ -67,9 +67,9 @@ impl<'a, W: Write> SnapshotRecorder<'a, W> {
             target_height: Height(base.height()),
             base: Some(base),
             file: RecordWriter::new(file, chain.spec().genesis_hash_block())?,
-            with_blocks,
+            includes_older_blocks: with_blocks,
             lowest_height: Height(0),
-            unwritten_failures: FailuresByHeight::new(),
+            unwritten_revert_reasons: RevertReasonsByHeight::new(),
         })
     }
 
@@ -83,7 +83,7 @@ impl<'a, W: Write> SnapshotRecorder<'a, W> {
         if has_failed_transactions
             && let Some(encoded) = self.chain.shared.block_log.failures(height)?
         {
-            self.unwritten_failures.insert(height, encoded);
+            self.unwritten_revert_reasons.insert(height, encoded);
         }
         Ok(())
     }
@@ -120,10 +120,10 @@ impl<W: Write> SnapshotFileSource for SnapshotRecorder<'_, W> {
         Ok(receipts)
     }
 
-    fn failures(&mut self) -> Result<FailuresByHeight, SnapshotFileError> {
+    fn failures(&mut self) -> Result<RevertReasonsByHeight, SnapshotFileError> {
         self.file
-            .write(SnapshotRecordKind::Failures, &self.unwritten_failures)?;
-        Ok(std::mem::take(&mut self.unwritten_failures))
+            .write(SnapshotRecordKind::Failures, &self.unwritten_revert_reasons)?;
+        Ok(std::mem::take(&mut self.unwritten_revert_reasons))
     }
 
     fn older(&mut self) -> Result<Vec<SnapshotFileBlock>, SnapshotFileError> {
@@ -133,7 +133,7 @@ impl<W: Write> SnapshotFileSource for SnapshotRecorder<'_, W> {
         let oldest = self.chain.oldest_block();
         let mut batch = Vec::new();
         let mut batch_bytes = 0;
-        while self.with_blocks && self.lowest_height > oldest {
+        while self.includes_older_blocks && self.lowest_height > oldest {
             // A running node may prune the block before or during the read. The snapshot then ends
             // above that block, whatever the result of the read.
             let height = Height(self.lowest_height.0 - 1);

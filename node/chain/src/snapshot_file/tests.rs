@@ -3,7 +3,7 @@ use std::path::Path;
 use axolotl_common::{
     Epoch, EpochRecord, Hash, Height,
     membership::RecordKind,
-    recovery::{InvalidRecord, RecordRejection, RestartFault, restart_record},
+    recovery::{ChainRestartFault, InvalidRecord, RecordRejection, restart_record},
 };
 use axolotl_ledger::{block::encode_record, failures::Failure};
 
@@ -29,7 +29,7 @@ fn exported(chain: &Chain, with_blocks: bool) -> (Vec<u8>, SnapshotContents) {
         .unwrap();
     let last = last.unwrap();
     assert_eq!(last.height, contents.height);
-    assert_eq!(last.older_blocks, contents.older_blocks);
+    assert_eq!(last.older_blocks, contents.older_block_count);
     assert_eq!(last.state.accounts, contents.accounts);
     (file, contents)
 }
@@ -48,7 +48,7 @@ fn with_epochs(dir: &Path, to: u64) -> Chain {
     let record = EpochRecord {
         number: Epoch(2),
         kind: RecordKind::Planned,
-        succeeds: chain.head().validators.record_hash(),
+        predecessor_hash: chain.head().validators.record_hash(),
         members: [1, 2, 3, 7].map(member).to_vec(),
         base_height: Height(3),
         expiry_height: Some(Height(50)),
@@ -82,7 +82,10 @@ fn an_imported_snapshot_reproduces_the_exported_chain_with_or_without_blocks() {
     assert_eq!(contents.height, Height(20));
     assert_eq!(contents.block, head.hash);
     assert_eq!(contents.state_root, head.header.state_root);
-    assert_eq!((contents.epochs, contents.older_blocks), (2, 19));
+    assert_eq!(
+        (contents.epoch_block_count, contents.older_block_count),
+        (2, 19)
+    );
     let (verified, records) = verify_epochs(chain.spec(), &mut &file[..]).unwrap();
     assert_eq!(verified, contents);
     let numbers: Vec<u64> = records
@@ -110,7 +113,10 @@ fn an_imported_snapshot_reproduces_the_exported_chain_with_or_without_blocks() {
     drop(chain);
     let chain = open_four(dirs[0].path(), options());
     let (file, contents) = exported(&chain, false);
-    assert_eq!((contents.height, contents.older_blocks), (Height(22), 0));
+    assert_eq!(
+        (contents.height, contents.older_block_count),
+        (Height(22), 0)
+    );
     let (copy, _) = imported(dirs[2].path(), &file);
     assert_eq!(copy.oldest_block(), Height(22));
     let (state, original) = (copy.state(Height(22)), chain.state(Height(22)));
@@ -124,7 +130,10 @@ fn a_snapshot_at_a_block_that_begins_an_epoch_is_imported_with_the_verified_proo
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let chain = with_epochs(dirs[0].path(), 8);
     let (mut file, contents) = exported(&chain, true);
-    assert_eq!((contents.epochs, contents.height), (2, Height(8)));
+    assert_eq!(
+        (contents.epoch_block_count, contents.height),
+        (2, Height(8))
+    );
     assert_eq!(view(&imported(dirs[1].path(), &file).0), view(&chain));
 
     // The block comes twice then. The proof that was verified is kept, whatever comes with the other one: the first record
@@ -166,13 +175,15 @@ fn a_streamed_snapshot_stays_at_its_checkpoint_while_the_chain_grows() {
         chain.snapshots().stream(&mut stream, true).unwrap(),
         contents
     );
-    assert!(chain.stats().checkpoint > 21, "{:?}", chain.stats());
+    assert!(chain.stats().checkpoint_height > 21, "{:?}", chain.stats());
     assert!(stream.bytes == file);
 }
 
-fn refused(outcome: Result<RecordActivation, RecordError>) -> RestartFault {
+fn refused(outcome: Result<RecordActivation, RecordActivationError>) -> ChainRestartFault {
     match outcome {
-        Err(RecordError::Rejected(RecordRejection::Invalid(InvalidRecord::Restart(why)))) => why,
+        Err(RecordActivationError::Rejected(RecordRejection::Invalid(InvalidRecord::Restart(
+            why,
+        )))) => why,
         other => panic!("{other:?}"),
     }
 }
@@ -191,7 +202,7 @@ fn new_validators_restart_a_lost_chain_from_its_snapshot() {
     };
     // 7 was a validator two epochs ago.
     let why = refused(chain.recovery().activate(&restart([11, 12, 13, 7]), None));
-    assert!(matches!(why, RestartFault::OldValidator(_)), "{why}");
+    assert!(matches!(why, ChainRestartFault::OldValidator(_)), "{why}");
     let record = restart([11, 12, 13, 14]);
     let activated = chain.recovery().activate(&record, None);
     assert!(
@@ -222,7 +233,7 @@ fn new_validators_restart_a_lost_chain_from_its_snapshot() {
     // The old validators are back, and their chain goes on: it neither follows nor stops.
     grow_by(&old, 13, &[1, 2, 5]);
     let why = refused(old.recovery().activate(&record, None));
-    assert_eq!(why, RestartFault::ChainHasContinued);
+    assert_eq!(why, ChainRestartFault::ChainHasContinued);
 }
 
 #[test]

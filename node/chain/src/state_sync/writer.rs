@@ -30,12 +30,12 @@ pub(super) struct StateSyncWriter {
     /// Hashes of the contract code in the next batch.
     pending_code_hashes: BTreeSet<B256>,
     /// The batch that was started last, until its thread is joined.
-    batch_in_progress: Option<StartedBatch>,
+    batch_in_progress: Option<BatchBeingWritten>,
 }
 
 /// A batch that was handed to a writing thread.
 #[derive(Debug)]
-struct StartedBatch {
+struct BatchBeingWritten {
     thread: JoinHandle<Result<(), StoreError>>,
     /// Hashes of the contract code in the batch.
     code_hashes: BTreeSet<B256>,
@@ -93,7 +93,7 @@ impl StateSyncWriter {
             .spawn(move || store.add_copied(&parts, &progress))
             .map_err(|error| StorageError::fatal(FatalFault::ThreadSpawn(error)))?;
 
-        self.batch_in_progress = Some(StartedBatch {
+        self.batch_in_progress = Some(BatchBeingWritten {
             thread,
             code_hashes: mem::take(&mut self.pending_code_hashes),
         });

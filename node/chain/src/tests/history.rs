@@ -61,7 +61,7 @@ fn an_archive_node_keeps_the_state_of_every_block() {
         let state = chain.state(Height(height)).unwrap();
         assert_eq!(nonce_of(&*state, 0), height);
     }
-    assert_eq!(chain.stats().oldest_state, 0);
+    assert_eq!(chain.stats().oldest_state_height, 0);
 }
 
 /// A number that follows from others, as if by chance.
@@ -275,7 +275,7 @@ fn pruning_drops_old_blocks_but_keeps_those_that_change_the_validators() {
     let record = EpochRecord {
         number: Epoch(1),
         kind: RecordKind::Planned,
-        succeeds: chain.head().validators.record_hash(),
+        predecessor_hash: chain.head().validators.record_hash(),
         members: vec![member(2)],
         base_height: Height(2),
         expiry_height: Some(Height(50)),
@@ -309,7 +309,7 @@ fn pruning_drops_old_blocks_but_keeps_those_that_change_the_validators() {
         // Found damaged, and pruned before its repair.
         let noted = &chain.shared.damaged_heights;
         noted.send_modify(|known| known.extend([Height(2)]));
-        let mut scrub = Scrub::new(chain.clone());
+        let mut scrub = BlockLogScrub::new(chain.clone());
         while !matches!(scrub.step().unwrap(), BlockScrubOutcome::End) {}
         assert!(noted.borrow().is_empty(), "or passes would never end");
     };

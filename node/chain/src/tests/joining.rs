@@ -15,7 +15,7 @@ mod trusted;
 
 use alloy_consensus::Transaction as _;
 use alloy_primitives::Bytes;
-use axolotl_common::{BlockProof, Hash, SignedRecord};
+use axolotl_common::{FinalityProof, Hash, SignedRecord};
 use axolotl_ledger::{
     ChainSpec, ExecutionError, Tx,
     snapshot::{PartLimits, Progress, read_part},
@@ -87,7 +87,7 @@ fn ask(peer: &Chain, request: &SnapshotRequest) -> Option<SnapshotAnswer> {
     let request = borsh::to_vec(request).unwrap();
     let request = SnapshotRequest::try_from_slice(&request).unwrap();
     let answer =
-        borsh::to_vec(&serve_snapshot(peer, &request, crate::StateSyncRequester::Other).unwrap()?)
+        borsh::to_vec(&serve_snapshot(peer, &request, crate::StateSyncPriority::Other).unwrap()?)
             .unwrap();
     Some(SnapshotAnswer::try_from_slice(&answer).unwrap())
 }
@@ -103,7 +103,13 @@ fn served(peer: &Chain, chain: &Chain) -> RawBlock {
 
 /// The blocks that begin epochs above a height.
 fn epochs(peer: &Chain, head: Height, after: Height) -> Vec<RawBlock> {
-    match ask(peer, &SnapshotRequest::Epochs { head, after }) {
+    match ask(
+        peer,
+        &SnapshotRequest::Epochs {
+            target_height: head,
+            last_known_epoch_block: after,
+        },
+    ) {
         Some(SnapshotAnswer::Epochs(blocks)) => blocks.into_iter().map(Into::into).collect(),
         other => panic!("{other:?}"),
     }
@@ -233,7 +239,13 @@ fn state_sync_and_backfill_reproduce_a_peers_chain_across_restarts() {
     let mut copy = begin(&peer, &chain);
     while let Some(request) = copy.next_request() {
         let (head, part) = (copy.height(), request.clone());
-        match ask(&peer, &SnapshotRequest::Part { head, part }) {
+        match ask(
+            &peer,
+            &SnapshotRequest::Part {
+                target_height: head,
+                part,
+            },
+        ) {
             Some(SnapshotAnswer::Part(part)) => copy.take(&request, part).unwrap(),
             other => panic!("{request:?}: {other:?}"),
         }
@@ -419,7 +431,7 @@ fn check_index(chain: &Chain) -> u64 {
     let found = indexed(chain, &account, crate::Order::NewestFirst);
     let found = found.expect("this node keeps the index");
     let mut expected = Vec::new();
-    for height in (found.complete_from.0..=HEAD).rev().map(Height) {
+    for height in (found.complete_from_height.0..=HEAD).rev().map(Height) {
         let stored = chain.block(height).unwrap().unwrap();
         let txs = stored.block.transactions.iter().enumerate().rev();
         let takes_part = |tx: &Tx| tx.sender() == account || tx.envelope().to() == Some(account);
@@ -432,7 +444,7 @@ fn check_index(chain: &Chain) -> u64 {
     expected.reverse();
     let ascending = indexed(chain, &account, crate::Order::OldestFirst);
     assert_eq!(ascending.unwrap().positions, expected);
-    found.complete_from.0
+    found.complete_from_height.0
 }
 
 #[test]
@@ -467,5 +479,5 @@ fn backfill_extends_the_address_index_to_the_older_blocks() {
     drop(chain);
     let chain = open_four(dir.path(), with(Some(true)));
     let begun = indexed(&chain, &nobody, crate::Order::NewestFirst).unwrap();
-    assert_eq!(begun.complete_from, Height(HEAD + 1), "from now on");
+    assert_eq!(begun.complete_from_height, Height(HEAD + 1), "from now on");
 }

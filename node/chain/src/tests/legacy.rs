@@ -30,7 +30,7 @@ fn open(dir: &Path, progress: &mut dyn FnMut(ReplayProgress)) -> Chain {
     let document = GenesisDocument::parse(&fs::read(&file).unwrap()).unwrap();
     let (spec, _) = ChainSpec::from_document(document).unwrap();
     let options = StorageOptions {
-        checkpoint_blocks: 1,
+        blocks_per_checkpoint: 1,
         // As on a long chain, where a node that lost its state waits for a peer's.
         min_blocks_for_state_sync: Some(1),
         ..StorageOptions::default()

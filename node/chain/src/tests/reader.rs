@@ -143,7 +143,7 @@ fn a_wrong_proof_or_sender_count_is_damage_despite_a_valid_checksum() {
         assert!(matches!(error, StorageError::Damaged { .. }), "{error}");
         assert_eq!(noted(&chain), [BUSY.0]);
         assert_eq!(
-            read_on(&mut Scrub::new(chain)),
+            read_on(&mut BlockLogScrub::new(chain)),
             BlockScrubOutcome::Damaged(BUSY)
         );
     }

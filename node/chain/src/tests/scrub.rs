@@ -42,7 +42,7 @@ fn decided(dir: &Path) -> Chain {
         let record = EpochRecord {
             number: Epoch(3),
             kind: RecordKind::Planned,
-            succeeds: chain.head().validators.record_hash(),
+            predecessor_hash: chain.head().validators.record_hash(),
             members: vec![member(2)],
             base_height: Height(1),
             expiry_height: Some(Height(50)),
@@ -64,7 +64,7 @@ fn decided(dir: &Path) -> Chain {
 pub(super) fn given(peer: &Chain, height: u64) -> UnverifiedBlock {
     let raw = peer.raw_blocks(Height(height), 1, 1).unwrap().remove(0);
     UnverifiedBlock {
-        failures: peer.shared.block_log.failures(Height(height)).unwrap(),
+        revert_reasons: peer.shared.block_log.failures(Height(height)).unwrap(),
         block: raw.block,
         proof: raw.proof,
         receipts: peer.raw_receipts(Height(height)).unwrap(),
@@ -90,7 +90,7 @@ pub(super) fn proven(peer: &Chain, height: u64) -> UnverifiedBlock {
 }
 
 /// Reads up to the next damaged block, or to the head.
-pub(super) fn read_on(scrub: &mut Scrub) -> BlockScrubOutcome {
+pub(super) fn read_on(scrub: &mut BlockLogScrub) -> BlockScrubOutcome {
     loop {
         match scrub.step().unwrap() {
             BlockScrubOutcome::Intact(bytes) => assert!(bytes > 500, "{bytes}"),
@@ -110,7 +110,7 @@ fn a_scrub_finds_damaged_blocks_and_only_valid_replacements_repair_them() {
     let (dir, peer_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (chain, peer) = (decided(dir.path()), decided(peer_dir.path()));
     assert_eq!(
-        read_on(&mut Scrub::new(chain.clone())),
+        read_on(&mut BlockLogScrub::new(chain.clone())),
         BlockScrubOutcome::End
     );
     // One in each epoch, and the one that carries the record between them.
@@ -128,7 +128,7 @@ fn a_scrub_finds_damaged_blocks_and_only_valid_replacements_repair_them() {
     assert_eq!(chain.raw_blocks(Height(1), 100, 1 << 20).unwrap().len(), 2);
     assert_eq!(noted(&chain), [3, 9]);
 
-    let mut scrub = Scrub::new(chain.clone());
+    let mut scrub = BlockLogScrub::new(chain.clone());
     for height in [3, 6, 9] {
         let found = read_on(&mut scrub);
         assert_eq!(found, BlockScrubOutcome::Damaged(Height(height)));
@@ -178,7 +178,7 @@ fn a_lost_log_tail_is_marked_damaged_and_its_receipts_are_recomputed() {
     let chain = open(dir.path(), options(NEVER));
     assert_eq!(noted(&chain), Vec::from_iter(5..=12));
 
-    let mut scrub = Scrub::new(chain.clone());
+    let mut scrub = BlockLogScrub::new(chain.clone());
     for height in 5..=12 {
         assert_eq!(
             read_on(&mut scrub),
@@ -208,7 +208,7 @@ fn receipts_cannot_be_recomputed_once_the_parent_state_is_pruned() {
     let chain = open(dir.path(), without_history);
     decide(&chain, 2, Vec::new());
     chain.close().unwrap();
-    let mut scrub = Scrub::new(chain.clone());
+    let mut scrub = BlockLogScrub::new(chain.clone());
     assert_eq!(read_on(&mut scrub), BlockScrubOutcome::Damaged(Height(5)));
     assert_eq!(
         chain.repairs().recreate_receipts(good.block, good.proof),
@@ -225,7 +225,7 @@ fn a_scrub_clears_the_damage_mark_of_an_intact_block() {
         .damaged_heights
         .send_modify(|known| known.extend([Height(4)]));
     assert_eq!(
-        read_on(&mut Scrub::new(chain.clone())),
+        read_on(&mut BlockLogScrub::new(chain.clone())),
         BlockScrubOutcome::End
     );
     assert_eq!(
@@ -240,7 +240,7 @@ fn a_block_is_repaired_without_receipts_if_no_peer_has_them() {
     let (dir, peer_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (chain, peer) = (decided(dir.path()), decided(peer_dir.path()));
     damage(dir.path(), &chain, 5);
-    let mut scrub = Scrub::new(chain.clone());
+    let mut scrub = BlockLogScrub::new(chain.clone());
     assert_eq!(read_on(&mut scrub), BlockScrubOutcome::Damaged(Height(5)));
     let without = UnverifiedBlock {
         receipts: None,

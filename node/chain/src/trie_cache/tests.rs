@@ -55,7 +55,7 @@ fn every_view_shows_its_own_checkpoint_while_buckets_split_and_merge() {
         let dir = tempfile::tempdir().unwrap();
         let store =
             StateStore::open(&dir.path().join("state"), 1 << 20, StateHistory::All).unwrap();
-        let mut view = CachedBase::new(store.base().unwrap().1, max_bytes);
+        let mut view = CachedCheckpointState::new(store.base().unwrap().1, max_bytes);
         let mut expected = MemoryState::default();
         let steps = [
             (0..9, 1),

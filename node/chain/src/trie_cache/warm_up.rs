@@ -17,7 +17,7 @@ use axolotl_ledger::{
     state::{BUCKET_LEAVES, BranchKey, FIRST_KEY, LAST_KEY},
 };
 
-use super::{CachedBase, TYPICAL_ENTRY_BYTES};
+use super::{CachedCheckpointState, TYPICAL_ENTRY_BYTES};
 use crate::{Chain, StorageError, priority::at_low_priority};
 
 /// A state with fewer accounts and slots is not warmed up: the first few blocks read all of it.
@@ -32,13 +32,13 @@ const BRANCHES_PER_STEP: usize = 1_024;
 
 /// Warms the caches of a chain, in steps.
 #[derive(Debug)]
-pub struct WarmUp {
+pub struct CacheWarmUp {
     chain: Chain,
     /// `None` if the state is too small to need a warm-up.
     walk: Option<WarmUpWalk>,
 }
 
-impl WarmUp {
+impl CacheWarmUp {
     /// Prepares the warm-up of a chain, which must have its state.
     pub fn new(chain: Chain) -> Self {
         let is_large = chain.shared.layers.base().leaves() >= MIN_LEAVES;
@@ -95,7 +95,7 @@ impl WarmUpWalk {
 
     /// Reads some queued branches, or else the next range of accounts. Returns whether there was
     /// anything to read.
-    fn step(&mut self, view: &CachedBase) -> Result<bool, StateError> {
+    fn step(&mut self, view: &CachedCheckpointState) -> Result<bool, StateError> {
         if !self.branch_queue.is_empty() {
             self.read_branches(view)?;
             return Ok(true);
@@ -125,7 +125,7 @@ impl WarmUpWalk {
     }
 
     /// Reads queued branches into the cache, and queues those of their children that are branches.
-    fn read_branches(&mut self, view: &CachedBase) -> Result<(), StateError> {
+    fn read_branches(&mut self, view: &CachedCheckpointState) -> Result<(), StateError> {
         for _ in 0..BRANCHES_PER_STEP {
             let Some(key) = self.branch_queue.pop_front() else {
                 break;

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{
     Epoch, EpochRecord, Hash, PublicKey, SignedRecord,
-    recovery::{Ballot, Promises},
+    recovery::{Ballot, RegistryPromises},
 };
 use bytes::Bytes;
 
@@ -15,7 +15,7 @@ use super::{input::ReplyTicket, outcome::DirectiveAnswer};
 pub enum AgentEffect {
     /// Store the promises to registries durably. The effects after this one may be performed only
     /// once the write has succeeded. If it fails, the process must exit.
-    PersistPromises(Promises),
+    PersistPromises(RegistryPromises),
     /// Answer a directive.
     AnswerDirective {
         /// The caller that waits for the answer.
@@ -66,7 +66,7 @@ pub enum AgentEffect {
         /// The hash of the block.
         block_hash: Hash,
         /// The peers that should have the block. They are asked first.
-        holders: Vec<PublicKey>,
+        peers_with_block: Vec<PublicKey>,
         /// The time until the task [times out](super::DirectiveError::TimedOut).
         time_left: Duration,
     },
@@ -77,7 +77,7 @@ pub enum AgentEffect {
         /// The authority's key.
         authority: PublicKey,
         /// The number of the record.
-        epoch: Epoch,
+        record_epoch: Epoch,
         /// What is wrong with the record.
         fault: AuthorityFault,
     },

@@ -3,10 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{
-    Approval, Epoch, EpochRecord, ForkSchedule, Hash, Height, Mandate, ParamsSchedule, PublicKey,
-    SignedRecord, ValidatorSet,
+    Approval, AuthorityMandate, Epoch, EpochRecord, ForkSchedule, Hash, Height, ParamsSchedule,
+    PublicKey, SignedRecord, ValidatorSet,
     membership::RecordKind,
-    recovery::{Promises, RecordRejection, ValidatorSets, is_staged_draft_binding},
+    recovery::{RecordRejection, RegistryPromises, ValidatorSets, is_staged_draft_binding},
     registry_api::{Directive, StagedDraft},
 };
 use bytes::Bytes;
@@ -33,9 +33,9 @@ pub struct AgentInput {
 pub struct LocalView {
     /// The promises to registries as they are on disk. Some may have lapsed: see
     /// [`Self::binding_promises`].
-    pub stored_promises: Promises,
+    pub stored_promises: RegistryPromises,
     /// The authority whose directives this node has obeyed.
-    pub mandate: Mandate,
+    pub mandate: AuthorityMandate,
     /// The highest generation of any authority that has signed a record in the chain.
     pub highest_generation_in_chain: u64,
     /// The last block of the chain.
@@ -49,7 +49,7 @@ pub struct LocalView {
     /// The draft that this node has staged.
     pub staged_draft: Option<StagedDraft>,
     /// The block that the staged draft adopts, unless the chain already contains it.
-    pub staged_block: Option<Bytes>,
+    pub staged_adopted_block: Option<Bytes>,
     /// Why this volume must not vote, if the shell has found a reason. The driver reports the
     /// reasons that it finds in the consensus log separately.
     pub volume_unfitness: Option<Unfitness>,
@@ -86,7 +86,7 @@ impl LocalView {
     }
 
     /// Returns the stored promises without those that have lapsed.
-    pub fn binding_promises(&self) -> Promises {
+    pub fn binding_promises(&self) -> RegistryPromises {
         self.stored_promises
             .still_binding(&self.validators, self.head_certificate_epoch())
     }
@@ -110,7 +110,8 @@ impl LocalView {
             // A forced draft needs the same predecessor and no lower base, so that it binds the
             // node for at least as long as the staged draft would have.
             RecordKind::Forced => {
-                draft.succeeds == staged.succeeds && draft.base_height >= staged.base_height
+                draft.predecessor_hash == staged.predecessor_hash
+                    && draft.base_height >= staged.base_height
             }
             _ => draft == staged,
         };
@@ -121,7 +122,9 @@ impl LocalView {
     /// Returns the staged block, if it has this hash.
     pub(super) fn staged_block_with_hash(&self, hash: Hash) -> Option<&Bytes> {
         let handover = self.staged_draft.as_ref()?.draft.handover.as_deref()?;
-        self.staged_block.as_ref().filter(|_| handover.base == hash)
+        self.staged_adopted_block
+            .as_ref()
+            .filter(|_| handover.base_block_hash == hash)
     }
 
     /// Returns the record of the epoch in force, if it is a recovery record.

@@ -56,19 +56,19 @@ use std::collections::BTreeMap;
 
 use axolotl_common::{
     ChainRef, Hash, KeyPair, PublicKey, SignedRecord,
-    recovery::{Handover, PromiseRefusal, Promises, RegistryStart, SealNote},
+    recovery::{EpochHandover, PromiseRefusal, RegistryPromises, RegistryStart, SignedSealNote},
 };
 use bytes::Bytes;
 
-pub(crate) use self::survivor::{VetoTiming, unfitness};
+pub(crate) use self::survivor::{SealVetoTiming, unfitness};
 pub use self::{
     effect::{AgentEffect, AuthorityFault, GossipJudgement},
     input::{ActivationOutcome, AgentEvent, AgentInput, ConnectedPeer, LocalView, ReplyTicket},
-    outcome::{DirectiveAnswer, DirectiveError, DirectiveSuccess, ResendSubject, Unfitness},
+    outcome::{DirectiveAnswer, DirectiveError, DirectiveResendKind, DirectiveSuccess, Unfitness},
 };
-use self::{relay::ResendSchedule, task::TaskSlot, turn::AgentTurn};
+use self::{relay::ResendSchedule, task::SingleTaskSlot, turn::AgentTurn};
 use crate::{
-    driver::Driver, effect::Effect, input::Now, pending::PendingRecords, seats::SeatRules,
+    driver::Driver, effect::Effect, input::Now, pending::PendingRecords, seats::SeatChangeRules,
 };
 
 /// What the agent needs in addition to the driver's [`Config`](crate::ConsensusConfig).
@@ -78,7 +78,7 @@ pub struct AgentConfig {
     /// must not vote with it.
     pub identity: KeyPair,
     /// The chain's rules for changes of the validator set.
-    pub seat_rules: SeatRules,
+    pub seat_rules: SeatChangeRules,
     /// Returns the planned record that an encoded block carries, if there is one.
     pub planned_record_in: fn(&[u8]) -> Option<SignedRecord>,
 }
@@ -94,7 +94,7 @@ impl AgentConfig {
         node_view: &LocalView,
         starts: &[RegistryStart],
         take_over: bool,
-    ) -> Result<Promises, PromiseRefusal> {
+    ) -> Result<RegistryPromises, PromiseRefusal> {
         let promises = node_view.binding_promises();
 
         // The rules for a takeover depend on who can replace the authority: the holders of offline
@@ -114,7 +114,7 @@ impl AgentConfig {
 pub(crate) struct Agent {
     config: AgentConfig,
     chain: ChainRef,
-    task_slot: TaskSlot,
+    task_slot: SingleTaskSlot,
     resend_schedule: ResendSchedule,
 }
 
@@ -123,7 +123,7 @@ impl Agent {
         Self {
             config,
             chain,
-            task_slot: TaskSlot::default(),
+            task_slot: SingleTaskSlot::default(),
             resend_schedule: ResendSchedule::default(),
         }
     }
@@ -155,7 +155,7 @@ impl Agent {
         pending_records: &mut PendingRecords,
         now: Now,
         input: AgentInput,
-        veto_timing: VetoTiming,
+        veto_timing: SealVetoTiming,
     ) -> Vec<Effect> {
         let mut turn = AgentTurn {
             now,
@@ -196,11 +196,11 @@ pub(crate) fn locked_or_staged_block(
 /// Returns, for each validator, the highest seal that it has stated in these handovers. A handover
 /// is the part of a draft or recovery record that holds the survivors' signed statements.
 pub fn highest_seals_in<'a>(
-    handovers: impl Iterator<Item = &'a Handover>,
-) -> BTreeMap<PublicKey, SealNote> {
-    let mut highest_seals: BTreeMap<PublicKey, SealNote> = BTreeMap::new();
+    handovers: impl Iterator<Item = &'a EpochHandover>,
+) -> BTreeMap<PublicKey, SignedSealNote> {
+    let mut highest_seals: BTreeMap<PublicKey, SignedSealNote> = BTreeMap::new();
 
-    for signed in handovers.flat_map(|handover| &handover.statements) {
+    for signed in handovers.flat_map(|handover| &handover.seal_statements) {
         let seal = signed.seal_note();
         let highest = highest_seals.entry(signed.statement.author).or_insert(seal);
         if seal.epoch > highest.epoch {

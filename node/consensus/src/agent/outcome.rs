@@ -4,11 +4,11 @@ use std::fmt;
 
 use axolotl_common::{
     Epoch, Hash, Height, VolumeId,
-    recovery::{PromiseRefusal, RecordRejection, Veto},
+    recovery::{PromiseRefusal, RecordRejection, SealVetoReason},
     registry_api::{RecoveryAnswer, UNFIT_CONFLICT, UNFIT_OLD_COPY},
 };
 
-use crate::{driver::LostLock, pending::PlannedRecordRefusal};
+use crate::{driver::MissingLockPart, pending::PlannedRecordRefusal};
 
 /// A node's answer to a directive of the registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,20 +69,22 @@ pub enum DirectiveError {
     #[error(transparent)]
     ForbiddenByPromise(#[from] PromiseRefusal),
     /// The epoch in force on this node is later than the directive's.
-    #[error("epoch {in_force} is in force here, but the directive is for epoch {epoch}")]
+    #[error(
+        "epoch {current_epoch} is in force here, but the directive is for epoch {directive_epoch}"
+    )]
     Superseded {
         /// The epoch in force.
-        in_force: Epoch,
+        current_epoch: Epoch,
         /// The epoch that the directive is about.
-        epoch: Epoch,
+        directive_epoch: Epoch,
     },
     /// The draft's epoch, or a later one, is already in force on this node.
-    #[error("epoch {in_force} is in force here, but the draft is for {draft}")]
+    #[error("epoch {current_epoch} is in force here, but the draft is for {draft_epoch}")]
     DraftSuperseded {
         /// The epoch in force.
-        in_force: Epoch,
+        current_epoch: Epoch,
         /// The epoch of the draft.
-        draft: Epoch,
+        draft_epoch: Epoch,
     },
     /// The node is unfit, so it may not know everything that its key has signed.
     #[error("this node does not count as a survivor: {0}")]
@@ -92,13 +94,13 @@ pub enum DirectiveError {
     DataLost,
     /// The consensus log lacks the locked block or its proof-of-lock.
     #[error("this node does not count as a survivor: {0}")]
-    LostLock(LostLock),
+    LostLock(MissingLockPart),
     /// The node refuses to seal, because the chain may still be alive.
     #[error(transparent)]
-    Veto(#[from] Veto),
+    Veto(#[from] SealVetoReason),
     /// The node is already staging a draft or activating a record.
     #[error("this node is busy with a draft or a record; send the {0} again")]
-    Busy(ResendSubject),
+    Busy(DirectiveResendKind),
     /// The record is not signed by the authority.
     #[error("the record is not signed by the authority of this chain")]
     BadSignature,
@@ -133,7 +135,7 @@ pub enum DirectiveError {
     NotForAgent,
     /// The node's engine did not process the directive in time.
     #[error("the engine is busy; send the {0} again")]
-    Overloaded(ResendSubject),
+    Overloaded(DirectiveResendKind),
     /// The node is shutting down.
     #[error("the node is stopping")]
     Stopping,
@@ -141,14 +143,14 @@ pub enum DirectiveError {
 
 /// What a busy node asks the registry to send again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ResendSubject {
+pub enum DirectiveResendKind {
     /// The directive.
     Directive,
     /// The record.
     Record,
 }
 
-impl fmt::Display for ResendSubject {
+impl fmt::Display for DirectiveResendKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Directive => "directive",

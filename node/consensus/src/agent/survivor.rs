@@ -7,8 +7,8 @@ use axolotl_common::{
     ChainRef, Epoch, KeyPair, SignedRecord,
     membership::leaves_room_for_recovery,
     recovery::{
-        Ballot, InvalidRecord, Promises, RecordRejection, SignedStatement, Statement, Veto,
-        VetoInputs, veto,
+        Ballot, InvalidRecord, RecordRejection, RegistryPromises, SealStatement, SealVetoInputs,
+        SealVetoReason, SignedSealStatement, veto,
     },
     registry_api::{Notice, SealPreview},
     sim_assert,
@@ -42,7 +42,7 @@ pub(crate) fn unfitness(driver: &Driver) -> Option<Unfitness> {
 
 /// The inputs of the veto that come from the genesis and the validators' heartbeats.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct VetoTiming {
+pub(crate) struct SealVetoTiming {
     /// How long after the chain's last sign of life this node refuses to seal.
     pub(crate) duration: Duration,
     /// The time since this node last had heartbeats from a quorum that may vote.
@@ -57,7 +57,7 @@ pub(super) struct SealHandler<'a> {
     pub(super) identity: &'a KeyPair,
     /// Returns the planned record that an encoded block carries, if there is one.
     pub(super) planned_record_in: fn(&[u8]) -> Option<SignedRecord>,
-    pub(super) veto_timing: VetoTiming,
+    pub(super) veto_timing: SealVetoTiming,
 }
 
 impl SealHandler<'_> {
@@ -76,7 +76,7 @@ impl SealHandler<'_> {
     /// that the node counts as a survivor.
     pub(super) fn check_may_obey(
         &self,
-        promises: &Promises,
+        promises: &RegistryPromises,
         ballot: &Ballot,
         epoch: Epoch,
     ) -> Result<(), DirectiveError> {
@@ -84,16 +84,21 @@ impl SealHandler<'_> {
 
         let in_force = self.node_view.validators.epoch();
         if in_force > epoch {
-            return Err(DirectiveError::Superseded { in_force, epoch });
+            return Err(DirectiveError::Superseded {
+                current_epoch: in_force,
+                directive_epoch: epoch,
+            });
         }
 
         // A seal cannot be undone, and only a record with a higher number lets this node vote
         // again. Refuse an epoch so far ahead that no valid record could have a higher number.
         if !leaves_room_for_recovery(epoch, in_force) && !mutant!(SealJumps) {
             let number = Epoch(epoch.0.saturating_add(1));
-            return Err(
-                RecordRejection::from(InvalidRecord::NumberTooHigh { number, in_force }).into(),
-            );
+            return Err(RecordRejection::from(InvalidRecord::NumberTooHigh {
+                record_epoch: number,
+                current_epoch: in_force,
+            })
+            .into());
         }
 
         if self.node_view.is_data_lost && !mutant!(LostDataSeals) {
@@ -153,7 +158,7 @@ impl SealHandler<'_> {
         epoch: Epoch,
         is_forced: bool,
         effects: &mut Vec<Effect>,
-    ) -> Result<SignedStatement, DirectiveError> {
+    ) -> Result<SignedSealStatement, DirectiveError> {
         sim_assert!(
             self.has_sealed(epoch) || self.veto().is_none(),
             "no veto forbids a new seal"
@@ -181,7 +186,7 @@ impl SealHandler<'_> {
 
     /// Builds the unsigned statement for a seal of `epoch`. If this node has already sealed a later
     /// epoch, the statement names that one.
-    fn statement(&self, ballot: Ballot, epoch: Epoch) -> Result<Statement, DirectiveError> {
+    fn statement(&self, ballot: Ballot, epoch: Epoch) -> Result<SealStatement, DirectiveError> {
         let already_sealed = self.driver.sealed_epoch();
         let stated_epoch = already_sealed.map_or(epoch, |sealed| sealed.max(epoch));
         let head = self.node_view.head.clone();
@@ -193,7 +198,7 @@ impl SealHandler<'_> {
     }
 
     /// Returns why the chain may still be alive, in which case this node refuses to seal.
-    fn veto(&self) -> Option<Veto> {
+    fn veto(&self) -> Option<SealVetoReason> {
         if mutant!(VetoIgnored) {
             return None;
         }
@@ -214,12 +219,12 @@ impl SealHandler<'_> {
         let this_node_votes = validators.contains(&self.identity.public())
             && may_vote(self.driver.sealed_epoch(), self.unfitness().is_some());
 
-        veto(&VetoInputs {
+        veto(&SealVetoInputs {
             uptime: self.node_view.uptime,
             since_last_decision: self.node_view.time_since_last_decision,
             since_quorum_heartbeats: self.veto_timing.time_since_quorum_heartbeats,
             veto_period: self.veto_timing.duration,
-            reachable_unsealed: voting_peers + usize::from(this_node_votes),
+            reachable_unsealed_validators: voting_peers + usize::from(this_node_votes),
             quorum: validators.quorum(),
         })
     }

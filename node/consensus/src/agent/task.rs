@@ -31,32 +31,32 @@ pub(super) const TASK_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// What a task has to do, and who waits for its outcome.
 #[derive(Clone, Debug)]
-pub(super) enum TaskWork {
+pub(super) enum AgentTaskKind {
     /// Stage a draft for the registry.
     Stage {
         ballot: Ballot,
         draft: Arc<EpochRecord>,
         /// The nodes that hold the adopted block, according to the registry.
-        holders: Vec<PublicKey>,
+        peers_with_block: Vec<PublicKey>,
         ticket: ReplyTicket,
     },
     /// Put a recovery record into force.
     Activate {
         record: Arc<SignedRecord>,
-        source: RecordSource,
+        source: RecordSender,
     },
 }
 
 /// Who sent a recovery record.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum RecordSource {
+pub(super) enum RecordSender {
     /// The registry, which waits for an answer.
     Directive(ReplyTicket),
     /// This peer. The gossip layer waits for a judgement.
     Gossip(PublicKey, ReplyTicket),
 }
 
-impl TaskWork {
+impl AgentTaskKind {
     fn record(&self) -> &EpochRecord {
         match self {
             Self::Stage { draft, .. } => draft,
@@ -67,19 +67,22 @@ impl TaskWork {
     /// Returns the hash of the record's base: the last block before the new epoch.
     pub(super) fn base_block_hash(&self) -> Option<Hash> {
         let handover = self.record().handover.as_deref()?;
-        Some(handover.base)
+        Some(handover.base_block_hash)
     }
 
     /// Returns the hash of the record's base, if the record adopts that block from a lock.
     fn adopted_block_hash(&self) -> Option<Hash> {
         let handover = self.record().handover.as_deref()?;
-        handover.adopted.then_some(handover.base)
+        handover.is_base_adopted.then_some(handover.base_block_hash)
     }
 
     /// Returns the nodes that should hold the adopted block.
     fn adopted_block_holders(&self) -> Vec<PublicKey> {
         match self {
-            Self::Stage { holders, .. } => holders.clone(),
+            Self::Stage {
+                peers_with_block: holders,
+                ..
+            } => holders.clone(),
             // Every node that acknowledged the record's draft has staged the block with it.
             Self::Activate { record, .. } => record
                 .acknowledgements
@@ -93,7 +96,7 @@ impl TaskWork {
 #[derive(Debug)]
 struct RunningTask {
     id: u64,
-    work: TaskWork,
+    work: AgentTaskKind,
     /// Whether an attempt has been given the adopted block. The block is fetched at most once.
     has_adopted_block: bool,
     started_at: Now,
@@ -101,23 +104,23 @@ struct RunningTask {
 
 /// What follows an attempt.
 #[derive(Debug)]
-pub(super) enum AfterAttempt {
+pub(super) enum NextTaskStep {
     /// The task continues with this effect, which fetches the adopted block.
     FetchBlock(AgentEffect),
     /// The task has ended with this outcome.
-    TaskEnded(TaskWork, Result<ActivationOutcome, RecordRejection>),
+    TaskEnded(AgentTaskKind, Result<ActivationOutcome, RecordRejection>),
 }
 
 /// Holds the one task that may run at a time.
 #[derive(Debug, Default)]
-pub(super) struct TaskSlot {
+pub(super) struct SingleTaskSlot {
     running_task: Option<RunningTask>,
     /// The ID of the newest task. IDs are never reused, so that a late result of an earlier task is
     /// recognised and ignored.
     last_task_id: u64,
 }
 
-impl TaskSlot {
+impl SingleTaskSlot {
     /// Returns whether a task is running.
     pub(super) fn is_busy(&self) -> bool {
         self.running_task.is_some()
@@ -127,7 +130,7 @@ impl TaskSlot {
     pub(super) fn start(
         &mut self,
         now: Now,
-        work: TaskWork,
+        work: AgentTaskKind,
         adopted_block: Option<Bytes>,
     ) -> AgentEffect {
         sim_assert!(!self.is_busy(), "no other task is running");
@@ -151,12 +154,15 @@ impl TaskSlot {
         now: Now,
         task_id: u64,
         outcome: Result<ActivationOutcome, RecordRejection>,
-    ) -> Option<AfterAttempt> {
+    ) -> Option<NextTaskStep> {
         let task = self.running_task.take_if(|task| task.id == task_id)?;
 
         // Fetching helps only if the adopted block is the one block that this node lacks. A node
         // that is further behind has to sync first.
-        if let Err(RecordRejection::ChainBehind { base, head }) = &outcome
+        if let Err(RecordRejection::ChainBehind {
+            record_base_height: base,
+            local_head_height: head,
+        }) = &outcome
             && let Some(block_hash) = task.work.adopted_block_hash()
             && *base == head.next()
             && !task.has_adopted_block
@@ -164,14 +170,14 @@ impl TaskSlot {
             let fetch = AgentEffect::FetchBlock {
                 task_id,
                 block_hash,
-                holders: task.work.adopted_block_holders(),
+                peers_with_block: task.work.adopted_block_holders(),
                 time_left: task.time_left(now),
             };
             self.running_task = Some(task);
-            return Some(AfterAttempt::FetchBlock(fetch));
+            return Some(NextTaskStep::FetchBlock(fetch));
         }
 
-        Some(AfterAttempt::TaskEnded(task.work, outcome))
+        Some(NextTaskStep::TaskEnded(task.work, outcome))
     }
 
     /// Returns the effect of the second attempt, with the block that a peer sent. Returns `None` if
@@ -192,7 +198,7 @@ impl TaskSlot {
     }
 
     /// Ends a task early and returns its work, or `None` if the task has already ended.
-    pub(super) fn abandon(&mut self, task_id: u64) -> Option<TaskWork> {
+    pub(super) fn abandon(&mut self, task_id: u64) -> Option<AgentTaskKind> {
         let task = self.running_task.take_if(|task| task.id == task_id)?;
         Some(task.work)
     }
@@ -209,14 +215,14 @@ impl RunningTask {
         let time_left = self.time_left(now);
 
         match &self.work {
-            TaskWork::Stage { ballot, draft, .. } => AgentEffect::StageDraft {
+            AgentTaskKind::Stage { ballot, draft, .. } => AgentEffect::StageDraft {
                 task_id: self.id,
                 ballot: *ballot,
                 draft: Arc::clone(draft),
                 adopted_block,
                 time_left,
             },
-            TaskWork::Activate { record, .. } => AgentEffect::ActivateRecord {
+            AgentTaskKind::Activate { record, .. } => AgentEffect::ActivateRecord {
                 task_id: self.id,
                 record: Arc::clone(record),
                 adopted_block,

@@ -3,13 +3,14 @@ mod planned;
 use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{
-    Appointment, Approval, Authorities, Decision, Epoch, EpochRecord, Fork, ForkSchedule, Height,
-    Origin, QuorumRule, SignedRecord, ValidatorSet, VolumeId,
-    genesis::Timing,
+    Appointment, ApprovableDecision, Approval, Epoch, EpochRecord, Fork, ForkSchedule,
+    GenesisAuthorities, Height, Origin, QuorumRule, SignedRecord, ValidatorSet, VolumeId,
+    genesis::ConsensusTiming,
     membership::RecordKind,
     recovery::{
-        Acknowledgement, AcknowledgementFault, Ballot, DraftError, InvalidRecord, Promises,
-        RecordRejection, RecoveryObstacle, RegistryStart, RestartFault, StartId,
+        AcknowledgementFault, Ballot, ChainRestartFault, DraftAcknowledgement, InvalidRecord,
+        RecordRejection, RecoveryDraftError, RecoveryObstacle, RegistryPromises, RegistryStart,
+        StartId,
     },
     registry_api::{Directive, StagedDraft},
 };
@@ -21,7 +22,7 @@ use crate::{
     input::{ConsensusConfig, HeightStart, Input},
     log_record::{LogEntry, LogRecord},
     proposer::LeaderTerms,
-    seats::SeatRules,
+    seats::SeatChangeRules,
     test_support::{chain, key, member, set},
 };
 
@@ -32,7 +33,7 @@ const EPOCH: Epoch = Epoch(3);
 
 fn start(id: u8) -> RegistryStart {
     RegistryStart {
-        counter: u64::from(id),
+        start_number: u64::from(id),
         id: StartId([id; 16]),
     }
 }
@@ -49,10 +50,10 @@ fn height_start(height: u64) -> HeightStart {
         height: Height(height),
         validators: Arc::new(set(EPOCH.0, &[1, 2, 3, 4])),
         limits: None,
-        last_builder: None,
-        successor: None,
+        parent_builder: None,
+        named_next_leader: None,
         previous_validators: None,
-        last_certificate: None,
+        parent_certificate: None,
     }
 }
 
@@ -69,7 +70,7 @@ impl Bench {
             key: key(1),
             volume: VolumeId([1; 16]),
             incarnation: 1,
-            timing: Timing::default(),
+            timing: ConsensusTiming::default(),
             leader_terms: LeaderTerms {
                 origin: Origin::ZERO,
                 term_blocks: 1_000,
@@ -80,15 +81,15 @@ impl Bench {
         };
         let agent = AgentConfig {
             identity: key(1),
-            seat_rules: SeatRules {
-                authorities: Authorities {
-                    genesis_key: Some(key(99).public()),
+            seat_rules: SeatChangeRules {
+                authorities: GenesisAuthorities {
+                    first_authority_key: Some(key(99).public()),
                     offline_keys: None,
                 },
                 change_delay: Duration::ZERO,
                 genesis_fork: Fork::PRAGUE,
                 newest_fork: Fork::NEWEST,
-                ..SeatRules::default()
+                ..SeatChangeRules::default()
             },
             planned_record_in: |_| None,
         };
@@ -96,13 +97,13 @@ impl Bench {
         let mut validator = Validator::new(config, agent);
         validator.replay(MINUTE, height_start(5), Vec::new());
         let sees = LocalView {
-            stored_promises: Promises {
+            stored_promises: RegistryPromises {
                 accepted_start: Some(start(1)),
-                generation: 0,
+                authority_generation: 0,
                 promised_ballot: Some(ballot(2)),
-                provisional: None,
+                provisional_appointment: None,
             },
-            mandate: axolotl_common::Mandate::default(),
+            mandate: axolotl_common::AuthorityMandate::default(),
             validator_sets: Arc::new([(EPOCH, (*validators).clone())].into()),
             has_fixed_administrators: false,
             highest_generation_in_chain: 0,
@@ -115,7 +116,7 @@ impl Bench {
             validators,
             newest_recovery_record: None,
             staged_draft: None,
-            staged_block: None,
+            staged_adopted_block: None,
             volume_unfitness: None,
             is_data_lost: false,
             forks: ForkSchedule::default(),
@@ -154,7 +155,7 @@ impl Bench {
         self.order(Directive::Seal {
             ballot: ballot(attempt),
             epoch: EPOCH,
-            forced: false,
+            is_data_loss_accepted: false,
         })
     }
 }
@@ -164,15 +165,15 @@ fn record(bench: &Bench, adopted: bool) -> EpochRecord {
     EpochRecord {
         number: Epoch(EPOCH.0 + 1),
         kind: RecordKind::Recovery,
-        succeeds: bench.sees.validators.record_hash(),
+        predecessor_hash: bench.sees.validators.record_hash(),
         members: [1, 2, 5, 6].map(member).into(),
         base_height: Height(if adopted { 5 } else { 4 }),
         expiry_height: None,
-        handover: Some(Box::new(Handover {
+        handover: Some(Box::new(EpochHandover {
             ballot: ballot(3),
-            statements: Vec::new(),
-            base: Hash([if adopted { 5 } else { 4 }; 32]),
-            adopted,
+            seal_statements: Vec::new(),
+            base_block_hash: Hash([if adopted { 5 } else { 4 }; 32]),
+            is_base_adopted: adopted,
         })),
         ownership: None,
     }
@@ -212,21 +213,21 @@ fn a_refused_directive_leaves_no_promise_and_no_seal() {
         move |_: &Bench| Directive::Seal {
             ballot: ballot(attempt),
             epoch: EPOCH,
-            forced: false,
+            is_data_loss_accepted: false,
         }
     };
     let stage = |bench: &Bench| Directive::Stage {
         ballot: ballot(3),
         draft: Box::new(record(bench, false)),
-        holders: Vec::new(),
+        adopted_block_holders: Vec::new(),
     };
     type Ordered<'a> = &'a dyn Fn(&Bench) -> Directive;
     let table: [(&str, Change, Ordered<'_>); 12] = [
         ("ballot_below", |_| {}, &seal(1)),
         ("number_jump", |_| {}, &seal(u64::MAX)),
         ("number_jump", |_| {}, &|_| Directive::Meet {
-            starts: vec![RegistryStart {
-                counter: u64::MAX,
+            registry_start_history: vec![RegistryStart {
+                start_number: u64::MAX,
                 ..start(2)
             }],
             take_over: true,
@@ -252,7 +253,7 @@ fn a_refused_directive_leaves_no_promise_and_no_seal() {
             &stage,
         ),
         ("other_store", |_| {}, &|_| Directive::Meet {
-            starts: vec![start(2)],
+            registry_start_history: vec![start(2)],
             take_over: false,
         }),
         ("foreign", |_| {}, &|_| Directive::Probe),
@@ -337,7 +338,10 @@ fn promise_and_seal_are_durable_before_the_answer() {
         panic!("no answer");
     };
     let said = answer.recovery.unwrap();
-    assert_eq!((said.promised, said.sealed), (Some(ballot(3)), Some(EPOCH)));
+    assert_eq!(
+        (said.promised_ballot, said.sealed_epoch),
+        (Some(ballot(3)), Some(EPOCH))
+    );
     let sets = [(EPOCH, (*bench.sees.validators).clone())].into();
     assert_eq!(said.statement.unwrap().check(&chain(), &sets), Ok(()));
 }
@@ -349,12 +353,12 @@ fn a_missing_adopted_block_is_fetched_once_and_stale_task_results_are_ignored() 
     let order = || Directive::Stage {
         ballot: ballot(3),
         draft: draft.clone(),
-        holders: vec![key(2).public()],
+        adopted_block_holders: vec![key(2).public()],
     };
     let behind = || {
         Err(RecordRejection::ChainBehind {
-            base: Height(5),
-            head: Height(4),
+            record_base_height: Height(5),
+            local_head_height: Height(4),
         })
     };
     let begun = agent_effects(bench.order(order()));
@@ -418,7 +422,9 @@ fn a_missing_adopted_block_is_fetched_once_and_stale_task_results_are_ignored() 
         outcome,
     });
     let height_seen = Height(6);
-    assert!(effects.contains(&Effect::StartSync { height_seen }));
+    assert!(effects.contains(&Effect::StartSync {
+        peers_height: height_seen
+    }));
     assert_eq!(refusal(effects), Some("behind"));
     // The next task takes too long, and its result comes after the timeout.
     let begun = agent_effects(bench.order(order()));
@@ -451,7 +457,7 @@ fn a_draft_is_not_acknowledged_if_a_higher_ballot_was_promised_while_staging() {
         let begun = agent_effects(bench.order(Directive::Stage {
             ballot: ballot(3),
             draft: Box::new(draft.clone()),
-            holders: Vec::new(),
+            adopted_block_holders: Vec::new(),
         }));
         let Some(AgentEffect::StageDraft { task_id: task, .. }) = begun.last() else {
             panic!("{begun:?}");
@@ -493,7 +499,7 @@ fn the_authority_is_reported_for_signing_two_records_with_one_number() {
     assert_eq!(effects, std::slice::from_ref(&ignored));
     let shown = AgentEffect::ReportAuthorityFault {
         authority: key(99).public(),
-        epoch: second.number,
+        record_epoch: second.number,
         fault: AuthorityFault::SecondRecord,
     };
     // A record without the authority's signature accuses nobody.
@@ -508,9 +514,11 @@ fn the_authority_is_reported_for_signing_two_records_with_one_number() {
 fn a_gossiped_record_padded_with_excess_signatures_is_ignored_without_verification() {
     let genuine = signed(record(&Bench::new(), false));
     let hash = genuine.record.hash(&chain());
-    let approvals = vec![Approval::new(&chain(), &Decision::Record { hash }, &key(2)); 17];
+    let approvals =
+        vec![Approval::new(&chain(), &ApprovableDecision::Record { hash }, &key(2)); 17];
     let mut padded = [genuine.clone(), genuine.clone(), genuine];
-    padded[0].acknowledgements = vec![Acknowledgement::new(&chain(), ballot(3), &hash, &key(2)); 9];
+    padded[0].acknowledgements =
+        vec![DraftAcknowledgement::new(&chain(), ballot(3), &hash, &key(2)); 9];
     padded[1].approvals.clone_from(&approvals);
     padded[2].appointment = Some(Box::new(Appointment {
         generation: 1,
@@ -538,10 +546,14 @@ fn a_gossiped_record_padded_with_excess_signatures_is_ignored_without_verificati
 #[test]
 fn an_invalid_gossiped_record_is_blamed_on_the_authority_only_if_it_signed_the_fault() {
     use GossipJudgement::{Ignore, Reject};
-    let unknown = DraftError::Obstacle(RecoveryObstacle::UnknownEpoch(EPOCH));
+    let unknown = RecoveryDraftError::Obstacle(RecoveryObstacle::UnknownEpoch(EPOCH));
     for (why, accused, judgement) in [
         (InvalidRecord::HasExpiry, true, Ignore),
-        (InvalidRecord::Draft(DraftError::NoHandover), true, Ignore),
+        (
+            InvalidRecord::Draft(RecoveryDraftError::NoHandover),
+            true,
+            Ignore,
+        ),
         (InvalidRecord::AlreadyInForce, false, Ignore),
         (InvalidRecord::Draft(unknown), false, Ignore),
         // The peer may have stripped a genuine record.
@@ -551,11 +563,11 @@ fn an_invalid_gossiped_record_is_blamed_on_the_authority_only_if_it_signed_the_f
             Reject,
         ),
         (
-            InvalidRecord::DataLossNotAccepted { epoch: EPOCH },
+            InvalidRecord::DataLossNotAccepted { lost_epoch: EPOCH },
             false,
             Reject,
         ),
-        (RestartFault::NotApproved.into(), false, Reject),
+        (ChainRestartFault::NotApproved.into(), false, Reject),
     ] {
         let mut bench = Bench::new();
         let record = Box::new(signed(record(&bench, false)));
@@ -575,7 +587,7 @@ fn an_invalid_gossiped_record_is_blamed_on_the_authority_only_if_it_signed_the_f
         }));
         let shown = AgentEffect::ReportAuthorityFault {
             authority: key(99).public(),
-            epoch,
+            record_epoch: epoch,
             fault: AuthorityFault::UnfoundedRecord,
         };
         assert_eq!(effects.contains(&shown), accused, "{why}: {effects:?}");
@@ -623,7 +635,7 @@ fn heartbeats_are_sent_only_while_the_empty_block_interval_is_long() {
     for (height, empty_block_interval_ms, sends) in
         [(6, 5_000, false), (7, 60_000, true), (8, 5_000, false)]
     {
-        let limits = Some(crate::HeightLimits {
+        let limits = Some(crate::ConsensusParams {
             min_block_interval_ms: 0,
             empty_block_interval_ms,
             max_block_bytes: 1_000,

@@ -8,19 +8,19 @@ use axolotl_common::{
     Authority, ChainRef, Epoch, EpochRecord, PublicKey, SignedRecord,
     membership::RecordKind,
     recovery::{
-        Acknowledgement, Ballot, InvalidRecord, Promises, RecordRejection, RegistryStart,
-        RestartFault,
+        Ballot, ChainRestartFault, DraftAcknowledgement, InvalidRecord, RecordRejection,
+        RegistryPromises, RegistryStart,
     },
     registry_api::{Directive, RecoveryAnswer},
 };
 
 use super::{
     ActivationOutcome, AgentConfig, AgentEffect, AgentEvent, AuthorityFault, DirectiveAnswer,
-    DirectiveError, DirectiveSuccess, GossipJudgement, LocalView, ReplyTicket, ResendSubject,
+    DirectiveError, DirectiveResendKind, DirectiveSuccess, GossipJudgement, LocalView, ReplyTicket,
     locked_or_staged_block,
     relay::{ResendSchedule, peer_needs_record},
-    survivor::{SealHandler, VetoTiming},
-    task::{AfterAttempt, RecordSource, TaskSlot, TaskWork},
+    survivor::{SealHandler, SealVetoTiming},
+    task::{AgentTaskKind, NextTaskStep, RecordSender, SingleTaskSlot},
 };
 use crate::{driver::Driver, effect::Effect, input::Now, mutant, pending::PendingRecords};
 
@@ -30,12 +30,12 @@ mod planned;
 pub(super) struct AgentTurn<'a> {
     pub(super) now: Now,
     /// The promises that bind this node, including those that this turn has made so far.
-    pub(super) promises: Promises,
+    pub(super) promises: RegistryPromises,
     pub(super) node_view: &'a LocalView,
     pub(super) config: &'a AgentConfig,
     pub(super) chain: &'a ChainRef,
-    pub(super) veto_timing: VetoTiming,
-    pub(super) task_slot: &'a mut TaskSlot,
+    pub(super) veto_timing: SealVetoTiming,
+    pub(super) task_slot: &'a mut SingleTaskSlot,
     pub(super) resend_schedule: &'a mut ResendSchedule,
     pub(super) driver: &'a mut Driver,
     pub(super) pending_records: &'a mut PendingRecords,
@@ -117,7 +117,10 @@ impl AgentTurn<'_> {
 
         let mut recovery = RecoveryAnswer::default();
         match directive {
-            Directive::Meet { starts, take_over } => {
+            Directive::Meet {
+                registry_start_history: starts,
+                take_over,
+            } => {
                 let outcome = self.meet_registry(&starts, take_over);
                 self.answer_with_recovery_state(ticket, recovery, None, outcome);
             }
@@ -128,7 +131,7 @@ impl AgentTurn<'_> {
             Directive::Seal {
                 ballot,
                 epoch,
-                forced,
+                is_data_loss_accepted: forced,
             } => {
                 let outcome = self.seal(ballot, epoch, forced, &mut recovery);
                 self.answer_with_recovery_state(ticket, recovery, Some(epoch), outcome);
@@ -136,7 +139,7 @@ impl AgentTurn<'_> {
             Directive::Stage {
                 ballot,
                 draft,
-                holders,
+                adopted_block_holders: holders,
             } => {
                 let epoch = last_epoch_ended_by(&draft);
                 if let Err(error) = self.start_staging(ballot, *draft, holders, ticket) {
@@ -181,9 +184,9 @@ impl AgentTurn<'_> {
         outcome: Result<DirectiveSuccess, DirectiveError>,
     ) {
         recovery.newest_registry_start = self.promises.accepted_start;
-        recovery.generation = self.promises.generation;
-        recovery.promised = self.promises.promised_ballot;
-        recovery.sealed = self.driver.sealed_epoch();
+        recovery.authority_generation = self.promises.authority_generation;
+        recovery.promised_ballot = self.promises.promised_ballot;
+        recovery.sealed_epoch = self.driver.sealed_epoch();
         recovery.staged.clone_from(&self.node_view.staged_draft);
 
         // If the locked block carries a planned record, the statement gives only its number. The
@@ -193,7 +196,7 @@ impl AgentTurn<'_> {
             let locked_block = self.driver.lock().and_then(|lock| lock.bytes);
             let locked_record =
                 locked_block.and_then(|block| (self.config.planned_record_in)(&block));
-            recovery.locked = locked_record.map(Box::new);
+            recovery.record_in_locked_block = locked_record.map(Box::new);
         }
 
         // The registry may not know of a recovery record that is newer than the epoch of its
@@ -238,7 +241,7 @@ impl AgentTurn<'_> {
     }
 
     /// Adopts these promises, and has them stored before any later effect is performed.
-    fn persist_promises(&mut self, promises: Promises) {
+    fn persist_promises(&mut self, promises: RegistryPromises) {
         // Compare with the disk too: it may still hold promises that have lapsed.
         let is_unchanged = promises == self.promises && promises == self.node_view.stored_promises;
         if is_unchanged {
@@ -317,15 +320,15 @@ impl AgentTurn<'_> {
         let in_force = self.node_view.validators.epoch();
         if in_force >= draft.number {
             return Err(DirectiveError::DraftSuperseded {
-                in_force,
-                draft: draft.number,
+                current_epoch: in_force,
+                draft_epoch: draft.number,
             });
         }
         if self.node_view.is_data_lost {
             return Err(DirectiveError::DataLost);
         }
         if self.task_slot.is_busy() {
-            return Err(DirectiveError::Busy(ResendSubject::Directive));
+            return Err(DirectiveError::Busy(DirectiveResendKind::Directive));
         }
         if let Some(staged) = self.node_view.conflicting_staged_draft(&draft)
             && !mutant!(SecondDraftStaged)
@@ -340,10 +343,10 @@ impl AgentTurn<'_> {
         if mutant!(StagedTooLate) {
             self.finish_staging(ballot, &draft, ticket, Ok(()));
         }
-        self.start_task(TaskWork::Stage {
+        self.start_task(AgentTaskKind::Stage {
             ballot,
             draft: Arc::new(draft),
-            holders,
+            peers_with_block: holders,
             ticket,
         });
         Ok(())
@@ -352,7 +355,7 @@ impl AgentTurn<'_> {
     // Tasks: staging a draft, and activating a recovery record.
 
     /// Starts a task, and hands it the record's base block if this node has locked or staged it.
-    fn start_task(&mut self, work: TaskWork) {
+    fn start_task(&mut self, work: AgentTaskKind) {
         let base_block = work
             .base_block_hash()
             .and_then(|hash| locked_or_staged_block(self.driver, self.node_view, hash));
@@ -372,32 +375,39 @@ impl AgentTurn<'_> {
         {
             // The result belongs to a task that has already ended.
             None => {}
-            Some(AfterAttempt::FetchBlock(fetch)) => self.emit(fetch),
-            Some(AfterAttempt::TaskEnded(work, outcome)) => {
+            Some(NextTaskStep::FetchBlock(fetch)) => self.emit(fetch),
+            Some(NextTaskStep::TaskEnded(work, outcome)) => {
                 self.finish_task(work, outcome.map_err(DirectiveError::from));
             }
         }
     }
 
     /// Reports the outcome of a task to the registry or the peer that caused the task.
-    fn finish_task(&mut self, work: TaskWork, outcome: Result<ActivationOutcome, DirectiveError>) {
+    fn finish_task(
+        &mut self,
+        work: AgentTaskKind,
+        outcome: Result<ActivationOutcome, DirectiveError>,
+    ) {
         // The record builds on a block above this node's head. Start sync, so that a later attempt
         // finds the chain at the record's base.
-        if let Err(DirectiveError::Misplaced(RecordRejection::ChainBehind { base, .. })) = &outcome
+        if let Err(DirectiveError::Misplaced(RecordRejection::ChainBehind {
+            record_base_height: base,
+            ..
+        })) = &outcome
         {
             self.effects.push(Effect::StartSync {
-                height_seen: base.next(),
+                peers_height: base.next(),
             });
         }
 
         match work {
-            TaskWork::Stage {
+            AgentTaskKind::Stage {
                 ballot,
                 draft,
                 ticket,
                 ..
             } => self.finish_staging(ballot, &draft, ticket, outcome.map(|_| ())),
-            TaskWork::Activate { record, source } => {
+            AgentTaskKind::Activate { record, source } => {
                 self.finish_activation(&record, source, outcome);
             }
         }
@@ -447,7 +457,7 @@ impl AgentTurn<'_> {
 
         let draft_hash = draft.hash(self.chain);
         let acknowledgement =
-            Acknowledgement::new(self.chain, ballot, &draft_hash, &self.config.identity);
+            DraftAcknowledgement::new(self.chain, ballot, &draft_hash, &self.config.identity);
         recovery.acknowledgement = Some(acknowledgement);
         Ok(DirectiveSuccess::Staged(draft.number))
     }
@@ -456,7 +466,7 @@ impl AgentTurn<'_> {
     fn finish_activation(
         &mut self,
         signed: &SignedRecord,
-        source: RecordSource,
+        source: RecordSender,
         outcome: Result<ActivationOutcome, DirectiveError>,
     ) {
         let epoch = signed.record.number;
@@ -465,7 +475,7 @@ impl AgentTurn<'_> {
             // The authority's signature does not cover acknowledgements and approvals. A peer could
             // strip them from a genuine record in order to have the authority blamed.
             let peer_may_have_tampered =
-                matches!(source, RecordSource::Gossip(..)) && why.is_in_unsigned_part();
+                matches!(source, RecordSender::Gossip(..)) && why.is_in_unsigned_part();
 
             if why.accuses_authority() && !peer_may_have_tampered {
                 tracing::error!(
@@ -488,12 +498,12 @@ impl AgentTurn<'_> {
         }
 
         match source {
-            RecordSource::Directive(ticket) => {
+            RecordSender::Directive(ticket) => {
                 let recovery = RecoveryAnswer::default();
                 let outcome = outcome.map(|_| DirectiveSuccess::InForce(epoch));
                 self.answer_with_recovery_state(ticket, recovery, Some(epoch), outcome);
             }
-            RecordSource::Gossip(from, ticket) => {
+            RecordSender::Gossip(from, ticket) => {
                 if let Err(why) = &outcome {
                     tracing::warn!(%from, %why, %epoch, "a gossiped record is not in force here");
                 }
@@ -517,16 +527,16 @@ impl AgentTurn<'_> {
         } else if self.conflicts_with_record_in_force(&signed) {
             Err(self.report_second_record(&signed))
         } else if self.is_restart_by_authority_alone(&signed) {
-            Err(
-                RecordRejection::from(InvalidRecord::from(RestartFault::SignedByAuthorityOnly))
-                    .into(),
-            )
+            Err(RecordRejection::from(InvalidRecord::from(
+                ChainRestartFault::SignedByAuthorityOnly,
+            ))
+            .into())
         } else if self.task_slot.is_busy() {
-            Err(DirectiveError::Busy(ResendSubject::Record))
+            Err(DirectiveError::Busy(DirectiveResendKind::Record))
         } else {
-            self.start_task(TaskWork::Activate {
+            self.start_task(AgentTaskKind::Activate {
                 record: Arc::new(signed),
-                source: RecordSource::Directive(ticket),
+                source: RecordSender::Directive(ticket),
             });
             return;
         };
@@ -570,9 +580,9 @@ impl AgentTurn<'_> {
         }
 
         if self.is_authentic(&signed) {
-            self.start_task(TaskWork::Activate {
+            self.start_task(AgentTaskKind::Activate {
                 record: Arc::new(signed),
-                source: RecordSource::Gossip(from, ticket),
+                source: RecordSender::Gossip(from, ticket),
             });
         } else if signed.may_have_other_owners(&self.node_view.validators) {
             // Owners that this node does not know yet may have appointed the signer, so the failed
@@ -629,7 +639,7 @@ impl AgentTurn<'_> {
         if let Some(authority) = self.signing_authority(signed) {
             self.emit(AgentEffect::ReportAuthorityFault {
                 authority: authority.key,
-                epoch: signed.record.number,
+                record_epoch: signed.record.number,
                 fault,
             });
         }
@@ -713,9 +723,9 @@ fn last_epoch_ended_by(draft: &EpochRecord) -> Epoch {
 
 /// Returns promises that let this ballot pass, whatever the node has really promised. Only the
 /// mutant that disables fencing uses them.
-fn promises_that_admit(ballot: &Ballot) -> Promises {
-    Promises {
+fn promises_that_admit(ballot: &Ballot) -> RegistryPromises {
+    RegistryPromises {
         accepted_start: Some(ballot.start),
-        ..Promises::default()
+        ..RegistryPromises::default()
     }
 }

@@ -40,7 +40,7 @@ fn an_own_vote_counts_as_lost_if_it_is_above_or_contradicts_the_last_logged_vote
         let base = (Height(10), Epoch(1));
 
         assert_eq!(
-            LogEnd {
+            OwnVoteLogRange {
                 complete_from: base,
                 highest_own_vote: own
             }
@@ -90,10 +90,10 @@ fn start(height: u64, members: &[u8]) -> HeightStart {
         height: Height(height),
         validators: set(0, members).into(),
         limits: None,
-        last_builder: None,
-        successor: None,
+        parent_builder: None,
+        named_next_leader: None,
         previous_validators: None,
-        last_certificate: None,
+        parent_certificate: None,
     }
 }
 
@@ -155,11 +155,11 @@ fn after_a_lost_vote_signing_resumes_only_with_a_later_block_and_new_answers() {
 #[test]
 fn answers_from_all_validators_allow_signing_after_a_truncated_log_but_not_a_corrupt_one() {
     for (sign, is_cleared) in [(LossEvidence::ShortLog, true), (LossEvidence::Hole, false)] {
-        let lost = LostVotes {
-            up_to: (Epoch(0), Height(7)),
+        let lost = VotesLostFromLog {
+            highest_affected_position: (Epoch(0), Height(7)),
             evidence: sign,
         };
-        let mut check = AmnesiaCheck::new(Duration::ZERO, LogEnd::default(), Some(lost));
+        let mut check = AmnesiaCheck::new(Duration::ZERO, OwnVoteLogRange::default(), Some(lost));
         assert!(!signs_at(
             &mut check,
             7,

@@ -25,13 +25,13 @@ fn vote(validator: u8, height: u64, block: Option<u8>) -> SignedVote {
 }
 
 /// Validator 1 of four, at height 10 since 0 ms.
-fn attendance() -> Attendance {
-    let mut attendance = Attendance::new(key(1).public());
+fn attendance() -> VoteAttendance {
+    let mut attendance = VoteAttendance::new(key(1).public());
     attendance.enter_height(ms(0), Height(10), &set(0, &[1, 2, 3, 4]));
     attendance
 }
 
-fn of(attendance: &Attendance, validator: u8) -> LastVote {
+fn of(attendance: &VoteAttendance, validator: u8) -> LastReceivedVote {
     let key = key(validator).public();
     let mut votes = attendance.last_votes();
     *votes.find(|vote| vote.validator == key).unwrap()
@@ -43,7 +43,10 @@ fn no_validator_is_missing_before_the_first_vote_arrives() {
     for validator in 1..=4 {
         let last = of(&attendance, validator);
         assert_eq!((last.height, last.last_seen_at), (Height(9), ms(0)));
-        assert_eq!((last.missing_since, last.unanswered_since), (None, None));
+        assert_eq!(
+            (last.behind_others_since, last.behind_this_node_since),
+            (None, None)
+        );
     }
     assert_eq!(attendance.last_signed(), None);
 }
@@ -84,8 +87,8 @@ fn a_late_vote_counts_within_two_heights_or_one_second_even_for_nil() {
 #[test]
 fn a_validator_behind_the_others_is_missing_until_it_catches_up() {
     let mut attendance = attendance();
-    let missing = |attendance: &Attendance| {
-        [2, 3, 4].map(|validator| of(attendance, validator).missing_since)
+    let missing = |attendance: &VoteAttendance| {
+        [2, 3, 4].map(|validator| of(attendance, validator).behind_others_since)
     };
     attendance.note_vote(ms(100), &vote(2, 10, Some(1)));
     assert_eq!(missing(&attendance), [None, Some(ms(100)), Some(ms(100))]);
@@ -114,7 +117,7 @@ fn a_validator_that_misses_one_height_no_longer_counts_as_keeping_up() {
         attendance.note_vote(ms(100), &vote(validator, 10, Some(1)));
     }
     attendance.enter_height(ms(140), Height(11), &set(0, &[1, 2, 3, 4]));
-    let keeps_up = |attendance: &Attendance| {
+    let keeps_up = |attendance: &VoteAttendance| {
         [2, 3, 4].map(|validator| attendance.keeps_up(&key(validator).public()))
     };
     assert_eq!(keeps_up(&attendance), [true; 3]);
@@ -132,7 +135,7 @@ fn a_vote_for_a_height_far_ahead_does_not_mark_other_validators_as_missing() {
     attendance.note_vote(ms(100), &vote(2, u64::MAX >> 1, Some(1)));
     assert_eq!(of(&attendance, 2).height, Height(10));
     for validator in 3..=4 {
-        assert_eq!(of(&attendance, validator).missing_since, None);
+        assert_eq!(of(&attendance, validator).behind_others_since, None);
     }
 }
 
@@ -153,12 +156,12 @@ fn an_own_vote_marks_peers_as_unanswered_but_not_as_missing() {
     assert_eq!(attendance.last_signed(), Some(signed));
     for validator in 2..=4 {
         let last = of(&attendance, validator);
-        assert_eq!(last.unanswered_since, Some(ms(200)));
-        assert_eq!(last.missing_since, None);
+        assert_eq!(last.behind_this_node_since, Some(ms(200)));
+        assert_eq!(last.behind_others_since, None);
     }
     attendance.note_vote(ms(400), &vote(2, 10, None));
-    assert_eq!(of(&attendance, 2).unanswered_since, None);
-    assert_eq!(of(&attendance, 3).unanswered_since, Some(ms(200)));
+    assert_eq!(of(&attendance, 2).behind_this_node_since, None);
+    assert_eq!(of(&attendance, 3).behind_this_node_since, Some(ms(200)));
 }
 
 #[test]
@@ -170,17 +173,17 @@ fn a_new_epoch_keeps_remaining_validators_adds_new_ones_and_drops_the_rest() {
     assert_eq!(known.len(), 4);
     assert!(!known.contains(&key(3).public()));
     assert_eq!(of(&attendance, 2).last_seen_at, ms(100));
-    assert_eq!(of(&attendance, 4).missing_since, Some(ms(100)));
+    assert_eq!(of(&attendance, 4).behind_others_since, Some(ms(100)));
     let newcomer = of(&attendance, 5);
     assert_eq!(
         (newcomer.height, newcomer.last_seen_at),
         (Height(10), ms(200))
     );
-    assert_eq!(newcomer.missing_since, None);
+    assert_eq!(newcomer.behind_others_since, None);
     // The voter is unknown, and nothing about it is kept.
     attendance.note_vote(ms(300), &vote(3, 11, Some(1)));
     assert_eq!(attendance.last_votes().count(), 4);
-    assert_eq!(of(&attendance, 5).missing_since, None);
+    assert_eq!(of(&attendance, 5).behind_others_since, None);
 }
 
 #[test]
@@ -196,14 +199,14 @@ fn memory_stays_bounded_over_many_heights() {
 #[test]
 fn a_validator_is_silent_once_its_votes_stop_or_it_equivocates() {
     let mut attendance = attendance();
-    let is_silent = |attendance: &Attendance, at, validator| {
+    let is_silent = |attendance: &VoteAttendance, at, validator| {
         attendance.is_silent(ms(at), &key(validator).public())
     };
     let connected = |validators: &'static [u8]| validators.iter().map(|v| key(*v).public());
     attendance.note_connected(connected(&[2, 3]));
     attendance.note_vote(ms(500), &vote(2, 10, None));
     // Without a connection after a second, and this node never.
-    let silent = |attendance: &Attendance, at| -> Vec<u8> {
+    let silent = |attendance: &VoteAttendance, at| -> Vec<u8> {
         (1..=4)
             .filter(|validator| is_silent(attendance, at, *validator))
             .collect::<Vec<_>>()

@@ -3,7 +3,7 @@ use super::*;
 #[test]
 fn the_budget_halves_after_an_overrun_and_recovers_slowly() {
     let ms = Duration::from_millis;
-    let mut budget = BuildBudget::new(&Timing::default());
+    let mut budget = BuildBudget::new(&ConsensusTiming::default());
     assert_eq!(budget.in_round(Round(0)), ms(150));
     assert_eq!(budget.in_round(Round(1)), ms(75));
     assert_eq!(budget.in_round(Round(5)), ms(150) / 32);
@@ -34,7 +34,7 @@ fn the_budget_halves_after_an_overrun_and_recovers_slowly() {
 }
 
 fn millis_after(heights: &[FirstRoundOutcome]) -> u128 {
-    let mut budget = BuildBudget::new(&Timing::default());
+    let mut budget = BuildBudget::new(&ConsensusTiming::default());
     for height in heights {
         budget.note_decided_height(*height);
     }

@@ -1,11 +1,11 @@
 //! Tendermint for one height, as a state machine that takes inputs and returns events.
 //!
-//! The library runs as a coroutine that yields effects and waits for their results. [`Core::apply`]
+//! The library runs as a coroutine that yields effects and waits for their results. [`TendermintCore::apply`]
 //! drives it to completion for one input. Effects that need a result, such as signing and
 //! verifying, are performed at once. The others are returned to the driver as [`CoreEvent`]s.
 
 use axolotl_common::{
-    CommitCertificate, Evidence, Hash, Height, Round, Signature, VoteKind,
+    CommitCertificate, EquivocationEvidence, Hash, Height, Round, Signature, VoteKind,
     certificate::CertificateError,
 };
 use bft::{
@@ -26,7 +26,7 @@ use crate::{
     log_record::LogEntry,
     message::{PolkaCertificate, Proposal, RoundCertificate, SignedProposal, SignedVote, Vote},
     mutant,
-    signatures::{ConsensusSigner, Contradiction},
+    signatures::{ConsensusSigner, DoubleSignError},
 };
 
 /// Capacity of the library's queue for messages of future heights. The queue is not used, because
@@ -72,7 +72,7 @@ pub(crate) enum CoreEvent {
     /// The height is decided.
     Decided(CommitCertificate),
     /// A validator has signed two conflicting votes or proposals.
-    Misbehaviour(Evidence),
+    Misbehaviour(EquivocationEvidence),
 }
 
 /// The block on which the core is locked.
@@ -85,13 +85,13 @@ pub(crate) struct CoreLock {
 }
 
 /// The Tendermint state machine of one height.
-pub(crate) struct Core {
+pub(crate) struct TendermintCore {
     state: State<Ctx>,
     committee: Committee,
     height: Height,
 }
 
-impl Core {
+impl TendermintCore {
     /// Creates the core of a height that has not started. Unless `may_sign` is set, the core only
     /// follows the rounds, and signs and sends nothing.
     pub(crate) fn new(
@@ -202,7 +202,7 @@ impl Core {
     }
 
     /// Takes the evidence of equivocation that the core has collected and not yet reported.
-    pub(crate) fn take_evidence(&mut self) -> Vec<Evidence> {
+    pub(crate) fn take_evidence(&mut self) -> Vec<EquivocationEvidence> {
         evidence_from_core(&MisbehaviorEvidence {
             proposals: self.state.driver.take_proposal_evidence(),
             votes: self.state.driver.take_vote_evidence(),
@@ -319,12 +319,12 @@ fn core_validators(committee: &Committee) -> CoreValidators {
     CoreValidators(keys.map(|key| CoreValidator(Addr(*key))).collect())
 }
 
-fn evidence_from_core(evidence: &MisbehaviorEvidence<Ctx>) -> Vec<Evidence> {
+fn evidence_from_core(evidence: &MisbehaviorEvidence<Ctx>) -> Vec<EquivocationEvidence> {
     let double_votes = evidence
         .votes
         .iter()
         .flat_map(|(_, pairs)| pairs)
-        .map(|(first, second)| Evidence::Votes {
+        .map(|(first, second)| EquivocationEvidence::Votes {
             first: convert::vote_from_core(first),
             second: convert::vote_from_core(second),
         });
@@ -333,7 +333,7 @@ fn evidence_from_core(evidence: &MisbehaviorEvidence<Ctx>) -> Vec<Evidence> {
             .proposals
             .iter()
             .flat_map(|(_, pairs)| pairs)
-            .map(|(first, second)| Evidence::Proposals {
+            .map(|(first, second)| EquivocationEvidence::Proposals {
                 first: convert::proposal_from_core(first),
                 second: convert::proposal_from_core(second),
             });
@@ -349,7 +349,7 @@ struct LibraryEffectHandler<'a> {
     prevote_despite_lock: Option<Hash>,
     /// The events for the driver so far.
     events: Vec<CoreEvent>,
-    /// A fatal error, which [`Core::apply`] returns once the library has finished with the input.
+    /// A fatal error, which [`TendermintCore::apply`] returns once the library has finished with the input.
     error: Option<FatalError>,
 }
 
@@ -532,7 +532,7 @@ impl LibraryEffectHandler<'_> {
 
     /// Returns the signed message, or `None` if the signer has refused. A message that came too
     /// late is harmless, but one that contradicts an earlier signature is stored as a fatal error.
-    fn store_contradiction<T>(&mut self, result: Result<Option<T>, Contradiction>) -> Option<T> {
+    fn store_contradiction<T>(&mut self, result: Result<Option<T>, DoubleSignError>) -> Option<T> {
         match result {
             Ok(signed) => signed,
             Err(contradiction) => {

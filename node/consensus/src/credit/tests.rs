@@ -3,7 +3,7 @@ use super::*;
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// Spends the whole credit, and returns its blocks.
-fn drain(credit: &mut BlockCredit, now: Now) -> u32 {
+fn drain(credit: &mut PauseSkipCredit, now: Now) -> u32 {
     let mut blocks = 0;
     while credit.covers_block(now) {
         credit.spend(now, 1);
@@ -14,7 +14,7 @@ fn drain(credit: &mut BlockCredit, now: Now) -> u32 {
 
 #[test]
 fn the_credit_refills_by_one_block_per_pause_up_to_its_maximum() {
-    let mut credit = BlockCredit::new(PAUSE);
+    let mut credit = PauseSkipCredit::new(PAUSE);
     for (ms, blocks) in [(0, 120), (249, 0), (250, 1), (10_250, 40), (900_000, 120)] {
         let now = Duration::from_millis(ms);
         assert_eq!(drain(&mut credit, now), blocks, "at {ms} ms");
@@ -23,7 +23,7 @@ fn the_credit_refills_by_one_block_per_pause_up_to_its_maximum() {
 
 #[test]
 fn blocks_beyond_the_credit_leave_no_debt() {
-    let mut credit = BlockCredit::new(PAUSE);
+    let mut credit = PauseSkipCredit::new(PAUSE);
     credit.spend(Now::ZERO, u64::MAX);
     assert_eq!(drain(&mut credit, PAUSE), 1);
 }
@@ -38,7 +38,7 @@ fn only_consecutive_pauses_without_late_arrivals_refill_the_whole_credit() {
         ("a pause that load has shortened", 100, Some(100), false),
         ("no arrival", 250, None, false),
     ] {
-        let mut credit = BlockCredit::new(PAUSE);
+        let mut credit = PauseSkipCredit::new(PAUSE);
         drain(&mut credit, Now::ZERO);
         for _ in 1..FUTILE_PAUSES_BEFORE_REFILL {
             credit.note_pause(PAUSE, Some(PAUSE));

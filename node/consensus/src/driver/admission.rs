@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     message::{Message, Payload, Proposal, SignedProposal},
-    relative_position::{RelativePosition, relative_position},
+    relative_position::{MessagePosition, relative_position},
 };
 
 /// Limits the bytes that are hashed during one round for one proposer's blocks of other rounds and
@@ -23,20 +23,20 @@ use crate::{
 const MAX_HASHED_BLOCKS: usize = 3;
 
 /// Returns whether a message is authenticated before it is used.
-pub(super) fn requires_authentication(position: RelativePosition, message: &Message) -> bool {
+pub(super) fn requires_authentication(position: MessagePosition, message: &Message) -> bool {
     match position {
         // The driver knows only the validators of the current epoch.
-        RelativePosition::OlderEpoch | RelativePosition::NewerEpoch => false,
+        MessagePosition::OlderEpoch | MessagePosition::NewerEpoch => false,
         // A vote for a decided height still shows that its author is alive. The certificates and
         // blocks of such a height are useless, expensive to check, and can be replayed by any peer.
-        RelativePosition::Past => matches!(message.payload, Payload::Vote(_)),
-        RelativePosition::Current | RelativePosition::Future | RelativePosition::FarFuture => true,
+        MessagePosition::Past => matches!(message.payload, Payload::Vote(_)),
+        MessagePosition::Current | MessagePosition::Future | MessagePosition::FarFuture => true,
     }
 }
 
 /// What the gossip layer should do with a message, and with the peer that sent it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Admission {
+pub enum MessageAdmission {
     /// The message is authentic and useful. Forward it.
     Accept,
     /// The message is of no use here, or this node cannot verify it. Drop it without a penalty.
@@ -50,18 +50,18 @@ impl Driver {
     ///
     /// Valid signatures are cached, so a later [`Driver::step`] with the same message does not
     /// verify them again.
-    pub fn judge(&mut self, message: &Message) -> Admission {
+    pub fn judge(&mut self, message: &Message) -> MessageAdmission {
         let (position, admission) = self.classify(message);
-        let (Some(position), Admission::Accept) = (position, admission) else {
+        let (Some(position), MessageAdmission::Accept) = (position, admission) else {
             return admission;
         };
 
         match position {
-            RelativePosition::Current | RelativePosition::Future => Admission::Accept,
-            RelativePosition::OlderEpoch => Admission::Ignore("of a superseded epoch"),
-            RelativePosition::NewerEpoch => Admission::Ignore("of an unknown newer epoch"),
-            RelativePosition::Past => Admission::Ignore("about a height that is decided"),
-            RelativePosition::FarFuture => Admission::Ignore("about a height far ahead"),
+            MessagePosition::Current | MessagePosition::Future => MessageAdmission::Accept,
+            MessagePosition::OlderEpoch => MessageAdmission::Ignore("of a superseded epoch"),
+            MessagePosition::NewerEpoch => MessageAdmission::Ignore("of an unknown newer epoch"),
+            MessagePosition::Past => MessageAdmission::Ignore("about a height that is decided"),
+            MessagePosition::FarFuture => MessageAdmission::Ignore("about a height far ahead"),
         }
     }
 
@@ -106,9 +106,12 @@ impl Driver {
     ///
     /// A message that is exempt from authentication is accepted unchecked, so the caller must not
     /// trust its contents. See [`requires_authentication`].
-    pub(super) fn classify(&mut self, message: &Message) -> (Option<RelativePosition>, Admission) {
+    pub(super) fn classify(
+        &mut self,
+        message: &Message,
+    ) -> (Option<MessagePosition>, MessageAdmission) {
         let Some(current) = &self.current else {
-            return (None, Admission::Ignore("no height in progress"));
+            return (None, MessageAdmission::Ignore("no height in progress"));
         };
 
         let own_position = (current.committee.epoch(), current.start.height);
@@ -116,22 +119,22 @@ impl Driver {
         let admission = if requires_authentication(position, message) {
             self.authenticate(position, message)
         } else {
-            Admission::Accept
+            MessageAdmission::Accept
         };
         (Some(position), admission)
     }
 
     /// Checks that a message of the current epoch is signed by that epoch's validators.
-    fn authenticate(&mut self, position: RelativePosition, message: &Message) -> Admission {
+    fn authenticate(&mut self, position: MessagePosition, message: &Message) -> MessageAdmission {
         let Some(current) = &self.current else {
-            return Admission::Ignore("no height in progress");
+            return MessageAdmission::Ignore("no height in progress");
         };
         let committee = &current.committee;
 
         if let Some(author) = message.author()
             && !committee.contains(author)
         {
-            return Admission::Reject("author is not a validator of the epoch");
+            return MessageAdmission::Reject("author is not a validator of the epoch");
         }
 
         let has_valid_signatures = match &message.payload {
@@ -151,41 +154,41 @@ impl Driver {
         };
 
         if has_valid_signatures {
-            Admission::Accept
+            MessageAdmission::Accept
         } else {
-            Admission::Reject("signature does not hold")
+            MessageAdmission::Reject("signature does not hold")
         }
     }
 
     /// Checks the proposer, the signature, the round and the block of a proposal, in that order.
     fn admit_proposal(
         &mut self,
-        position: RelativePosition,
+        position: MessagePosition,
         signed: &SignedProposal,
         bytes: &Bytes,
-    ) -> Admission {
+    ) -> MessageAdmission {
         let proposal = &signed.proposal;
-        let is_current_height = position == RelativePosition::Current;
+        let is_current_height = position == MessagePosition::Current;
 
         // The order of proposers depends on the previous block. A peer at an earlier height does
         // not know that order and relays the proposal in good faith, so the peer is not penalised.
         if is_current_height && self.proposer_of(proposal.round) != Some(proposal.proposer) {
-            return Admission::Ignore("not the proposer of the round");
+            return MessageAdmission::Ignore("not the proposer of the round");
         }
 
         if !self.signer.verify_proposal(signed) {
-            return Admission::Reject("signature does not hold");
+            return MessageAdmission::Reject("signature does not hold");
         }
 
         // A proposal this far ahead is not kept. It only shows that this node is behind, so its
         // block is not worth hashing.
-        if position == RelativePosition::FarFuture {
-            return Admission::Accept;
+        if position == MessagePosition::FarFuture {
+            return MessageAdmission::Accept;
         }
 
         if is_current_height {
             let admission = self.check_round_limits(proposal);
-            if admission != Admission::Accept {
+            if admission != MessageAdmission::Accept {
                 return admission;
             }
         }
@@ -195,14 +198,14 @@ impl Driver {
 
     /// Checks that a proposal of the current height is for a round near the current one, and that
     /// its proposer has not already signed two other blocks for that round.
-    fn check_round_limits(&self, proposal: &Proposal) -> Admission {
+    fn check_round_limits(&self, proposal: &Proposal) -> MessageAdmission {
         let Some(current) = &self.current else {
-            return Admission::Accept;
+            return MessageAdmission::Accept;
         };
 
         let current_round = current.core.round().unwrap_or_default();
         if proposal.round.0.saturating_sub(current_round.0) > MAX_ROUNDS_AHEAD {
-            return Admission::Ignore("of a round far ahead");
+            return MessageAdmission::Ignore("of a round far ahead");
         }
 
         // A block for which a quorum has voted is always admitted, because it may be decided.
@@ -213,10 +216,10 @@ impl Driver {
                 hashes.len() < MAX_BLOCKS_PER_ROUND || hashes.contains(&proposal.block)
             });
         if !is_within_limit && !current.core.has_quorum_for(&proposal.block) {
-            return Admission::Ignore("its proposer signed two other blocks of this round");
+            return MessageAdmission::Ignore("its proposer signed two other blocks of this round");
         }
 
-        Admission::Accept
+        MessageAdmission::Accept
     }
 
     /// Checks the block of an authentic proposal. A block that the current round does not need is
@@ -226,9 +229,9 @@ impl Driver {
         proposal: &Proposal,
         bytes: &Bytes,
         is_current_height: bool,
-    ) -> Admission {
+    ) -> MessageAdmission {
         let Some(current) = &self.current else {
-            return Admission::Ignore("no height in progress");
+            return MessageAdmission::Ignore("no height in progress");
         };
         let current_round = current.core.round().unwrap_or_default();
 
@@ -241,7 +244,7 @@ impl Driver {
                 .contains(&ProposalKey::of(proposal))
             && known_body.is_some_and(|body| body.bytes == bytes);
         if is_duplicate {
-            return Admission::Accept;
+            return MessageAdmission::Accept;
         }
 
         // An oversized block need not be the sender's fault. An epoch record may raise the size
@@ -250,7 +253,7 @@ impl Driver {
         let may_fit_another_limit =
             !is_current_height || bytes.len() <= self.highest_max_block_bytes;
         if is_oversized && may_fit_another_limit {
-            return Admission::Ignore("larger than the limit of this node's height");
+            return MessageAdmission::Ignore("larger than the limit of this node's height");
         }
 
         // Charge the allowance, unless the block is needed now or its hash is already cached.
@@ -262,7 +265,9 @@ impl Driver {
         };
         if !is_needed_now && self.block_summaries.cached(bytes).is_none() {
             if hashed_bytes >= MAX_HASHED_BLOCKS * self.config.max_block_bytes {
-                return Admission::Ignore("its proposer sent too many blocks of other rounds");
+                return MessageAdmission::Ignore(
+                    "its proposer sent too many blocks of other rounds",
+                );
             }
             hashed_bytes += bytes.len();
         }
@@ -270,7 +275,7 @@ impl Driver {
         // The charge is stored only if the block is accepted. Any relaying peer can replace the
         // bytes, so wrong bytes count against that peer and not against the proposer.
         let admission = self.check_body(proposal, bytes);
-        if admission == Admission::Accept
+        if admission == MessageAdmission::Accept
             && let Some(current) = &mut self.current
         {
             current
@@ -302,24 +307,24 @@ impl Driver {
     }
 
     /// Checks that the bytes are the proposed block, and that its header agrees with the proposal.
-    fn check_body(&mut self, proposal: &Proposal, bytes: &Bytes) -> Admission {
+    fn check_body(&mut self, proposal: &Proposal, bytes: &Bytes) -> MessageAdmission {
         if bytes.len() > self.config.max_block_bytes {
-            return Admission::Reject("block is too large");
+            return MessageAdmission::Reject("block is too large");
         }
         if let Some(valid_round) = proposal.valid_round
             && valid_round >= proposal.round
         {
-            return Admission::Reject("valid round is not an earlier one");
+            return MessageAdmission::Reject("valid round is not an earlier one");
         }
 
         let Some(summary) = self.block_summaries.get_or_read(bytes) else {
-            return Admission::Reject("block is malformed");
+            return MessageAdmission::Reject("block is malformed");
         };
         if summary.hash != proposal.block {
-            return Admission::Reject("block is not the proposed one");
+            return MessageAdmission::Reject("block is not the proposed one");
         }
         if summary.height != proposal.height {
-            return Admission::Reject("block is of another height");
+            return MessageAdmission::Reject("block is of another height");
         }
 
         // A new block must name its proposer as the builder. A block that is proposed again from an
@@ -332,9 +337,9 @@ impl Driver {
                 .is_some_and(|current| current.committee.contains(&summary.builder))
         };
         if !has_valid_builder {
-            return Admission::Reject("builder of the block is not its proposer");
+            return MessageAdmission::Reject("builder of the block is not its proposer");
         }
 
-        Admission::Accept
+        MessageAdmission::Accept
     }
 }

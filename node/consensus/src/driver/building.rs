@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::{Driver, HeightPhase};
 use crate::{
-    bodies::BodyState,
+    bodies::BlockCheckState,
     context::core::CoreInput,
     effect::{Effect, FatalError},
     input::TimerKind,
@@ -85,11 +85,12 @@ impl Driver {
         self.effects.push(Effect::BuildBlock {
             height,
             round,
-            budget: self.build_budget.in_round(round),
-            allows_heavy: round == Round(0) && self.heavy_rounds.may_lead(self.now, height),
+            execution_time_budget: self.build_budget.in_round(round),
+            allows_heavy_transaction: round == Round(0)
+                && self.heavy_rounds.may_lead(self.now, height),
             // The `Validator` that owns this driver fills in the pending epoch record, if any.
             record: None,
-            successor,
+            next_leader: successor,
         });
     }
 
@@ -242,7 +243,7 @@ impl Driver {
         let must_keep = current.core.locked_and_valid_blocks();
         current
             .bodies
-            .insert(block, bytes.clone(), BodyState::Valid, &must_keep);
+            .insert(block, bytes.clone(), BlockCheckState::Valid, &must_keep);
         self.append_to_log(LogEntry::Block { block, bytes });
         self.feed_core(CoreInput::Propose { round, block })
     }

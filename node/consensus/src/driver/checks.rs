@@ -23,8 +23,8 @@ use bytes::Bytes;
 
 use super::{CurrentHeight, Driver, HeightPhase};
 use crate::{
-    bodies::BodyState,
-    effect::{Effect, FatalError, ProposalFault},
+    bodies::BlockCheckState,
+    effect::{BlockProposalFault, Effect, FatalError},
     input::{ExecutionVerdict, Now, TimerKind},
     liveness::timeout,
     log_record::LogEntry,
@@ -47,9 +47,9 @@ pub(super) struct RunningBlockCheck {
     round: Round,
     started_at: Now,
     /// Whether the block has a quorum, and is therefore executed without a time limit.
-    has_quorum: bool,
+    has_quorum_of_votes: bool,
     /// Whether the block carries an epoch record.
-    has_record: bool,
+    carries_epoch_record: bool,
 }
 
 impl Driver {
@@ -83,7 +83,7 @@ impl Driver {
             if current.last_reviewed_round.is_some() && current.was_block_withheld(ended_round) {
                 self.effects.push(Effect::ProposalFault {
                     proposer: *current.committee.proposer(ended_round),
-                    fault: ProposalFault::Withheld,
+                    fault: BlockProposalFault::Withheld,
                 });
             }
 
@@ -95,15 +95,15 @@ impl Driver {
         if let Some(check) = &mut current.running_check {
             // A block that has gained a quorum may be decided, so its execution must finish.
             let has_quorum = current.core.has_quorum_for(&check.block);
-            if has_quorum && !check.has_quorum && !mutant!(BackedBlockLimited) {
-                check.has_quorum = true;
+            if has_quorum && !check.has_quorum_of_votes && !mutant!(BackedBlockLimited) {
+                check.has_quorum_of_votes = true;
                 self.effects.push(Effect::LiftCheckLimit {
                     height: current.start.height,
                     block: check.block,
                 });
             }
 
-            let may_continue = check.has_quorum || check.round == round;
+            let may_continue = check.has_quorum_of_votes || check.round == round;
             if may_continue || mutant!(CheckWithoutEnd) {
                 return;
             }
@@ -112,7 +112,7 @@ impl Driver {
             if let Some(body) = current.bodies.get(&check.block)
                 && let Some(proposer) = body.first_proposer()
             {
-                let fault = ProposalFault::NotInTime;
+                let fault = BlockProposalFault::NotInTime;
                 self.effects.push(Effect::ProposalFault { proposer, fault });
             }
         }
@@ -137,7 +137,7 @@ impl Driver {
         let Some(body) = current.bodies.get_mut(&block) else {
             return;
         };
-        body.state = BodyState::Checking;
+        body.state = BlockCheckState::Checking;
         let block_bytes = body.bytes.clone();
 
         let Some(summary) = self.block_summaries.get_or_read(&block_bytes) else {
@@ -147,14 +147,14 @@ impl Driver {
             block,
             round,
             started_at: self.now,
-            has_quorum,
-            has_record: summary.has_record,
+            has_quorum_of_votes: has_quorum,
+            carries_epoch_record: summary.carries_epoch_record,
         });
 
         // A block without a quorum may take as long as all three timeouts of the round together.
         // If the round ends sooner, the check is cancelled then.
         let step_timeouts = [TimerKind::Propose, TimerKind::Prevote, TimerKind::Precommit]
-            .map(|kind| timeout(&self.config.timing, kind, round).max(current.min_timeout));
+            .map(|kind| timeout(&self.config.timing, kind, round).max(current.min_step_timeout));
         let round_duration =
             step_timeouts.iter().sum::<Duration>() + self.heavy_rounds.time_left(self.now);
         let time_limit = if has_quorum && mutant!(BackedBlockLimited) {
@@ -180,13 +180,13 @@ impl Driver {
     pub(crate) fn block_with_refusable_record(&self, block: &Hash) -> Option<&Bytes> {
         let current = self.current.as_ref()?;
         let check = current.running_check.as_ref()?;
-        if check.block != *block || !check.has_record {
+        if check.block != *block || !check.carries_epoch_record {
             return None;
         }
 
         // Once the block has a quorum, other validators may be locked on it. Refusing the record
         // then could keep the height from ever being decided.
-        let has_quorum = check.has_quorum || current.core.has_quorum_for(block);
+        let has_quorum = check.has_quorum_of_votes || current.core.has_quorum_for(block);
         if has_quorum && !mutant!(BackedChangeJudged) {
             return None;
         }
@@ -205,7 +205,7 @@ impl Driver {
         };
 
         if let Some(body) = current.bodies.get_mut(&check.block) {
-            body.state = BodyState::Unchecked;
+            body.state = BlockCheckState::Unchecked;
         }
         self.effects.push(Effect::CancelCheck {
             height: current.start.height,
@@ -243,7 +243,7 @@ impl Driver {
 
         match verdict {
             ExecutionVerdict::Valid => {
-                body.state = BodyState::Valid;
+                body.state = BlockCheckState::Valid;
 
                 // Log the block before the core can vote for it, so that a node which restarts with
                 // a lock still has the locked block.
@@ -253,18 +253,18 @@ impl Driver {
             }
             ExecutionVerdict::Invalid => {
                 tracing::warn!(%height, %block, "a proposed block is invalid; voting nil");
-                body.state = BodyState::Invalid;
+                body.state = BlockCheckState::Invalid;
 
                 if let Some(proposer) = body.first_proposer() {
-                    let fault = ProposalFault::Invalid;
+                    let fault = BlockProposalFault::Invalid;
                     self.effects.push(Effect::ProposalFault { proposer, fault });
                 }
                 self.deliver_verdicts(block, false)?;
             }
             ExecutionVerdict::NotYet => {
                 // The block is executed again in a later round, or as soon as it has a quorum.
-                body.state = BodyState::Unchecked;
-                body.inconclusive_round = Some(round);
+                body.state = BlockCheckState::Unchecked;
+                body.last_unfinished_check_round = Some(round);
             }
         }
 
@@ -297,7 +297,7 @@ impl CurrentHeight {
             .bodies
             .unchecked()
             .filter(|(block, _)| *block == first_proposed || mutant!(EverySignedBlockExecuted))
-            .find(|(_, body)| body.inconclusive_round != Some(round))?;
+            .find(|(_, body)| body.last_unfinished_check_round != Some(round))?;
         Some((*block, false))
     }
 
@@ -333,7 +333,7 @@ impl CurrentHeight {
 
         // Let the timeouts at most double. An unfinished execution has lasted for the whole round,
         // which is three timeouts, so without this cap they would grow sixfold in each round.
-        let cap = 2 * self.min_timeout.max(propose_timeout);
-        self.min_timeout = self.min_timeout.max((2 * longest_execution).min(cap));
+        let cap = 2 * self.min_step_timeout.max(propose_timeout);
+        self.min_step_timeout = self.min_step_timeout.max((2 * longest_execution).min(cap));
     }
 }

@@ -63,7 +63,7 @@ impl Driver {
 
         // Slow executions override the configured maximum. Otherwise a block that takes longer than
         // the longest round could never be decided.
-        duration.max(current.min_timeout)
+        duration.max(current.min_step_timeout)
     }
 
     /// Returns the successor to name in this node's block, if the leader's term allows one.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axolotl_common::{
-    EpochRecord, Member, NodeId, Origin, QuorumRule, ValidatorSet, genesis::Timing,
+    EpochRecord, Member, NodeId, Origin, QuorumRule, ValidatorSet, genesis::ConsensusTiming,
     membership::RecordKind,
 };
 
@@ -19,7 +19,7 @@ fn config(number: u8) -> ConsensusConfig {
         key: key(number),
         volume: VolumeId([number; 16]),
         incarnation: 1,
-        timing: Timing::default(),
+        timing: ConsensusTiming::default(),
         leader_terms: LeaderTerms {
             origin: Origin::ZERO,
             term_blocks: 1_000,
@@ -40,10 +40,10 @@ fn start(
         height: Height(height),
         validators: Arc::clone(validators),
         limits: None,
-        last_builder: Some(key(builder).public()),
-        successor: None,
+        parent_builder: Some(key(builder).public()),
+        named_next_leader: None,
         previous_validators: previous.cloned(),
-        last_certificate: None,
+        parent_certificate: None,
     }
 }
 
@@ -122,7 +122,7 @@ fn a_validator_signs_nothing_in_an_epoch_whose_record_names_another_volume() {
         let record = EpochRecord {
             number: Epoch(epoch),
             kind: RecordKind::Planned,
-            succeeds: Hash([0; 32]),
+            predecessor_hash: Hash([0; 32]),
             members: members.to_vec(),
             base_height: Height(0),
             expiry_height: None,

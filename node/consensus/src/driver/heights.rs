@@ -22,11 +22,11 @@ use super::{
     BehindFrontier, CurrentHeight, Driver, HeightPhase, ProposalKey, sealing::lock_from_log,
 };
 use crate::{
-    amnesia::{AmnesiaAnswer, AmnesiaCheck, LogEnd, LossEvidence},
-    bodies::{Bodies, BodyProposal, BodyState},
+    amnesia::{AmnesiaAnswer, AmnesiaCheck, LossEvidence, OwnVoteLogRange},
+    bodies::{BlockCheckState, ProposalOfBlock, ProposedBodies},
     budget::FirstRoundOutcome,
     committee::Committee,
-    context::core::{Core, CoreInput},
+    context::core::{CoreInput, TendermintCore},
     effect::{Effect, FatalError},
     input::{HeightStart, Now, TimerId, TimerKind},
     liveness::{AMNESIA_INTERVAL, timeout},
@@ -59,7 +59,7 @@ impl Driver {
             .filter(|signed| (signed.vote.height, signed.vote.epoch) == height_and_epoch)
             .filter(|signed| signed.vote.validator == me)
             .max_by_key(|signed| signed.vote.signing_order());
-        let log_end = LogEnd {
+        let log_end = OwnVoteLogRange {
             complete_from: height_and_epoch,
             highest_own_vote,
         };
@@ -127,7 +127,7 @@ impl Driver {
         }
         self.cancel_build_and_check();
 
-        if let Some(head_certificate) = &start.last_certificate {
+        if let Some(head_certificate) = &start.parent_certificate {
             // Adapt the build budget once per block. A new epoch at the same height brings the same
             // certificate again.
             let is_new_block = head_certificate.height.next() == start.height
@@ -201,7 +201,7 @@ impl Driver {
         // Bring the state that outlasts a height up to the new height and its validators.
         self.cancel_timers(|_| true);
         self.signer.reset_for_new_height();
-        if let Some(head_certificate) = &start.last_certificate {
+        if let Some(head_certificate) = &start.parent_certificate {
             self.amnesia_check.note_head(now, head_certificate);
         }
         self.highest_votes
@@ -213,7 +213,7 @@ impl Driver {
 
         // This core does not sign. It is replaced when the height opens.
         let committee = Committee::new(&start, self.config.leader_terms);
-        let core = Core::new(height, committee.clone(), &self.signer, false);
+        let core = TendermintCore::new(height, committee.clone(), &self.signer, false);
 
         // A block that was built in the previous epoch may be invalid in the new one, even at the
         // same height. Only the mutant carries such a block over.
@@ -232,7 +232,7 @@ impl Driver {
             phase: HeightPhase::AwaitingAmnesiaCheck(records),
             may_sign: false,
             behind_frontier: None,
-            bodies: Bodies::new(self.config.max_block_bytes),
+            bodies: ProposedBodies::new(self.config.max_block_bytes),
             proposed_hashes: BTreeMap::new(),
             rounds_with_wrong_body: BTreeSet::new(),
             hashed_bytes_by_proposer: BTreeMap::new(),
@@ -241,7 +241,7 @@ impl Driver {
             last_reviewed_round: None,
             longest_execution: Duration::ZERO,
             was_executing_at_first_timeout: false,
-            min_timeout: Duration::ZERO,
+            min_step_timeout: Duration::ZERO,
             highest_round_seen: BTreeMap::new(),
             proposals_in_core: BTreeSet::new(),
             awaits_block_for: None,
@@ -252,7 +252,7 @@ impl Driver {
         // Peers may have been seen beyond the new height too, and the timer for that was cancelled
         // with all the others.
         let retry_after = self.rebroadcast_interval();
-        let action = self.peers_ahead.on_new_height(height, retry_after);
+        let action = self.sync_trigger.on_new_height(height, retry_after);
         self.react_to_peers_ahead(action);
 
         self.try_open_height(now)
@@ -282,7 +282,8 @@ impl Driver {
         // proposal precedes the first vote. So the node must not propose in round 0 again.
         let position = (current.start.validators.epoch(), current.start.height);
         let lost_votes = self.amnesia_check.lost_votes();
-        let may_have_proposed = lost_votes.is_some_and(|lost| lost.up_to == position);
+        let may_have_proposed =
+            lost_votes.is_some_and(|lost| lost.highest_affected_position == position);
         if may_have_proposed && !mutant!(LostProposalRepeated) {
             self.signer.forbid_round_zero_proposal(position);
         }
@@ -309,7 +310,7 @@ impl Driver {
         let may_sign = is_fit_validator && !is_behind_frontier;
         current.phase = HeightPhase::Idle;
         current.may_sign = may_sign;
-        current.core = Core::new(
+        current.core = TendermintCore::new(
             current.start.height,
             current.committee.clone(),
             &self.signer,
@@ -347,7 +348,7 @@ impl Driver {
         let pause = self.pause_before_first_round();
         if pause.is_zero() {
             self.start_or_wait_for_work()
-        } else if self.has_work && self.may_skip_pause() {
+        } else if self.has_pending_work && self.may_skip_pause() {
             self.start_if_idle()
         } else {
             self.set_timer(TimerKind::NextBlock, Round(0), pause);
@@ -369,7 +370,7 @@ impl Driver {
 
     /// Records whether there is work. Work starts the first round, unless it must await the pause.
     pub(super) fn on_work(&mut self, has_work: bool) -> Result<(), FatalError> {
-        self.has_work = has_work;
+        self.has_pending_work = has_work;
 
         let is_pausing = self.is_timer_set(TimerKind::NextBlock, Round(0));
         if has_work && (!is_pausing || self.may_skip_pause()) {
@@ -402,14 +403,14 @@ impl Driver {
     fn end_pause(&mut self) -> Result<(), FatalError> {
         // Only the leader knows how long the pause really was. Another node records a pause only
         // if there is no work, which shows that the chain is idle.
-        let can_assess_pause = self.may_shorten_pause() || !self.has_work;
+        let can_assess_pause = self.may_shorten_pause() || !self.has_pending_work;
 
         if can_assess_pause && let Some(current) = &self.current {
             // Only a transaction that arrived after the last block was started can be a client's
             // reaction to a receipt. If transactions that the block left behind counted too, the
             // leader would skip the pause and retry them in a tight loop for ever.
             let last_arrival = self.now.saturating_sub(self.time_since_last_transaction);
-            let has_new_work = self.has_work
+            let has_new_work = self.has_pending_work
                 && !self.has_only_heavy_work
                 && self.pace.is_after_last_block_start(last_arrival);
 
@@ -441,7 +442,7 @@ impl Driver {
 
     /// Starts the first round if a block is needed now, or else sets the timer for an empty block.
     fn start_or_wait_for_work(&mut self) -> Result<(), FatalError> {
-        if self.has_work || self.is_transferring_leadership() {
+        if self.has_pending_work || self.is_transferring_leadership() {
             return self.start_if_idle();
         }
 
@@ -539,7 +540,7 @@ impl Driver {
             TimerKind::AmnesiaRetry => self.try_open_height(now),
             TimerKind::SyncDelay => {
                 let retry_after = self.rebroadcast_interval();
-                let action = self.peers_ahead.on_timer(id.height, retry_after);
+                let action = self.sync_trigger.on_timer(id.height, retry_after);
                 self.react_to_peers_ahead(action);
                 Ok(())
             }
@@ -669,7 +670,7 @@ impl CurrentHeight {
             if let LogEntry::Block { block, bytes } = entry {
                 let must_keep = self.core.locked_and_valid_blocks();
                 self.bodies
-                    .insert(*block, bytes.clone(), BodyState::Valid, &must_keep);
+                    .insert(*block, bytes.clone(), BlockCheckState::Valid, &must_keep);
             }
         }
     }
@@ -690,7 +691,7 @@ impl CurrentHeight {
                 }
                 LogEntry::Verdict(verdict) => {
                     if let Some(body) = self.bodies.get_mut(&verdict.block) {
-                        body.add_proposal(BodyProposal {
+                        body.add_proposal(ProposalOfBlock {
                             round: verdict.round,
                             valid_round: verdict.valid_round,
                             proposer: verdict.proposer,

@@ -7,24 +7,24 @@ use axolotl_common::{CommitCertificate, Hash, Height, sim_assert};
 use bytes::Bytes;
 
 use super::{
-    Admission, Driver, ProposalKey, admission::requires_authentication,
+    Driver, MessageAdmission, ProposalKey, admission::requires_authentication,
     checks::MAX_BLOCKS_PER_ROUND,
 };
 use crate::{
     amnesia::LossEvidence,
-    bodies::{BodyProposal, BodyState},
+    bodies::{BlockCheckState, ProposalOfBlock},
     context::core::CoreInput,
     effect::{Effect, FatalError},
     input::Now,
     log_record::LogEntry,
     message::{Message, Payload, SignedProposal, SignedVote},
-    relative_position::RelativePosition,
+    relative_position::MessagePosition,
 };
 
 impl Driver {
     /// Handles a message from a peer, of any epoch and height.
     pub(super) fn on_message(&mut self, now: Now, message: Message) -> Result<(), FatalError> {
-        let (Some(position), Admission::Accept) = self.classify(&message) else {
+        let (Some(position), MessageAdmission::Accept) = self.classify(&message) else {
             return Ok(());
         };
 
@@ -35,7 +35,7 @@ impl Driver {
                 self.attendance.note_vote(now, signed);
                 self.latencies.note_vote(now, &signed.vote);
             }
-            if position == RelativePosition::Current {
+            if position == MessagePosition::Current {
                 self.note_author_active(&message);
             }
 
@@ -49,26 +49,26 @@ impl Driver {
         match position {
             // The last votes of a height usually arrive just after its decision. They do not mean
             // that their sender is stuck.
-            RelativePosition::Past if self.has_just_entered_height(now) => {}
-            RelativePosition::OlderEpoch | RelativePosition::Past => {
+            MessagePosition::Past if self.has_just_entered_height(now) => {}
+            MessagePosition::OlderEpoch | MessagePosition::Past => {
                 self.send_head_certificate(now);
             }
-            RelativePosition::NewerEpoch => {
+            MessagePosition::NewerEpoch => {
                 self.request_sync_for_newer_epoch(now, message.height());
             }
-            RelativePosition::Future => {
+            MessagePosition::Future => {
                 self.note_peer_at_height(message.height());
                 self.buffer_for_core(message);
             }
-            RelativePosition::FarFuture => self.note_peer_at_height(message.height()),
+            MessagePosition::FarFuture => self.note_peer_at_height(message.height()),
             // The core takes no input now, but a commit certificate can still trigger a sync.
-            RelativePosition::Current if self.is_sealed() || self.awaits_amnesia_check() => {
+            MessagePosition::Current if self.is_sealed() || self.awaits_amnesia_check() => {
                 if let Payload::Decided(certificate) = &message.payload {
                     self.note_peer_at_height(certificate.height.next());
                 }
                 self.buffer_for_core(message);
             }
-            RelativePosition::Current => self.on_current_height_message(message)?,
+            MessagePosition::Current => self.on_current_height_message(message)?,
         }
         Ok(())
     }
@@ -88,7 +88,7 @@ impl Driver {
 
         // A buffered message was admitted at an earlier height, where this height's proposers and
         // limits were not known yet. So check it again.
-        if self.classify(&message) != (Some(RelativePosition::Current), Admission::Accept) {
+        if self.classify(&message) != (Some(MessagePosition::Current), MessageAdmission::Accept) {
             return Ok(());
         }
         if self.is_decided() {
@@ -133,7 +133,7 @@ impl Driver {
             .filter(|signed| signed.vote.validator != me);
         for signed in precommits_of_others {
             self.on_current_height_message(Message {
-                copy: 0,
+                copy_number: 0,
                 payload: Payload::Vote(signed),
             })?;
         }
@@ -174,12 +174,15 @@ impl Driver {
         let known_state = current.bodies.get(&proposal.block).map(|body| body.state);
         if known_state.is_none() {
             let must_keep = current.core.locked_and_valid_blocks();
-            current
-                .bodies
-                .insert(proposal.block, bytes, BodyState::Unchecked, &must_keep);
+            current.bodies.insert(
+                proposal.block,
+                bytes,
+                BlockCheckState::Unchecked,
+                &must_keep,
+            );
         }
         if let Some(body) = current.bodies.get_mut(&proposal.block) {
-            body.add_proposal(BodyProposal {
+            body.add_proposal(ProposalOfBlock {
                 round: proposal.round,
                 valid_round: proposal.valid_round,
                 proposer: proposal.proposer,
@@ -190,9 +193,9 @@ impl Driver {
         // A block that has been executed is not executed again, but the core needs its verdict for
         // each round in which the block is proposed.
         match known_state {
-            Some(BodyState::Valid) => self.deliver_verdicts(proposal.block, true),
-            Some(BodyState::Invalid) => self.deliver_verdicts(proposal.block, false),
-            None | Some(BodyState::Unchecked | BodyState::Checking) => Ok(()),
+            Some(BlockCheckState::Valid) => self.deliver_verdicts(proposal.block, true),
+            Some(BlockCheckState::Invalid) => self.deliver_verdicts(proposal.block, false),
+            None | Some(BlockCheckState::Unchecked | BlockCheckState::Checking) => Ok(()),
         }
     }
 
@@ -236,7 +239,7 @@ impl Driver {
 
         let retry_after = self.rebroadcast_interval();
         let action = self
-            .peers_ahead
+            .sync_trigger
             .note_peer_height(peer_height, own_height, retry_after);
         self.react_to_peers_ahead(action);
     }
@@ -251,7 +254,9 @@ impl Driver {
 
         if !is_rate_limited {
             self.epoch_sync_requested_at = Some(now);
-            self.effects.push(Effect::StartSync { height_seen });
+            self.effects.push(Effect::StartSync {
+                peers_height: height_seen,
+            });
         }
     }
 
@@ -278,7 +283,7 @@ impl Driver {
         let head_certificate = self
             .current
             .as_ref()
-            .and_then(|current| current.start.last_certificate.clone());
+            .and_then(|current| current.start.parent_certificate.clone());
         if let Some(certificate) = head_certificate {
             self.head_certificate_sent_at = Some(now);
             self.broadcast(Payload::Decided(certificate));
@@ -287,7 +292,7 @@ impl Driver {
 
     /// Checks a received message that has a valid signature of this node's own key. A vote unknown
     /// to this node shows that its log was rolled back, or that another process uses the key.
-    fn check_own_message(&mut self, position: RelativePosition, message: &Message) {
+    fn check_own_message(&mut self, position: MessagePosition, message: &Message) {
         let Payload::Vote(signed) = &message.payload else {
             return;
         };
@@ -299,18 +304,18 @@ impl Driver {
         let is_unknown_to_signer = || !self.signer.has_signed_vote(&signed.vote);
         let is_unknown_vote = match position {
             // This node has not reached that height, so its log cannot have the vote.
-            RelativePosition::Future | RelativePosition::FarFuture => true,
+            MessagePosition::Future | MessagePosition::FarFuture => true,
             // The log has not been replayed yet, so the signer knows no vote of this height.
-            RelativePosition::Current if self.awaits_amnesia_check() => is_missing_from_log(),
+            MessagePosition::Current if self.awaits_amnesia_check() => is_missing_from_log(),
             // A sealed height is not replayed after a restart. The signer knows what this process
             // has signed at the height, and the log knows the rest.
-            RelativePosition::Current if self.is_sealed() => {
+            MessagePosition::Current if self.is_sealed() => {
                 is_missing_from_log() && is_unknown_to_signer()
             }
-            RelativePosition::Current => is_unknown_to_signer(),
-            RelativePosition::Past
-            | RelativePosition::OlderEpoch
-            | RelativePosition::NewerEpoch => false,
+            MessagePosition::Current => is_unknown_to_signer(),
+            MessagePosition::Past | MessagePosition::OlderEpoch | MessagePosition::NewerEpoch => {
+                false
+            }
         };
 
         if is_unknown_vote {

@@ -5,7 +5,7 @@
 //! It performs no I/O. Each input returns a list of [`Effect`]s for the caller to perform.
 //!
 //! # Terms
-//! - The *core* ([`Core`]) is the Tendermint state machine of one height. It decides on hashes.
+//! - The *core* ([`TendermintCore`]) is the Tendermint state machine of one height. It decides on hashes.
 //! - A *turn* is the processing of one input. Its effects are returned together.
 //! - The *current height* is the height being decided. The *head* is the block below it.
 //! - The *leader* is the proposer of round 0.
@@ -56,17 +56,17 @@ use bytes::Bytes;
 
 use self::checks::RunningBlockCheck;
 pub use self::{
-    admission::Admission,
-    sealing::{LostLock, StatedHead},
+    admission::MessageAdmission,
+    sealing::{MissingLockPart, StatedHead},
 };
 use crate::{
-    amnesia::{Amnesia, AmnesiaCheck, HighestVotes},
-    attendance::{Attendance, LastSignedVote, LastVote},
-    bodies::{Bodies, BodyState},
+    amnesia::{AmnesiaCheck, HighestVotes, KnownLogLosses},
+    attendance::{LastReceivedVote, LastSignedVote, VoteAttendance},
+    bodies::{BlockCheckState, ProposedBodies},
     budget::BuildBudget,
     committee::Committee,
-    context::core::{Core, CoreEvent, CoreInput},
-    credit::BlockCredit,
+    context::core::{CoreEvent, CoreInput, TendermintCore},
+    credit::PauseSkipCredit,
     effect::{Effect, FatalError, order_as_one_turn},
     future::FutureMessages,
     heavy::{HEAVY_TIMEOUT, HeavyRounds},
@@ -78,7 +78,7 @@ use crate::{
     mutant,
     pace::BlockPacer,
     signatures::ConsensusSigner,
-    summaries::SummaryCache,
+    summaries::BlockSummaryCache,
 };
 
 /// The block on which this node is locked at the current height.
@@ -146,7 +146,7 @@ struct CurrentHeight {
     /// When this node entered the height.
     entered_at: Now,
     committee: Committee,
-    core: Core,
+    core: TendermintCore,
     phase: HeightPhase,
 
     /// Whether this node has been allowed to sign at this height. A lost vote that is discovered
@@ -156,7 +156,7 @@ struct CurrentHeight {
     behind_frontier: Option<BehindFrontier>,
 
     /// The proposed blocks, with the results of their execution.
-    bodies: Bodies,
+    bodies: ProposedBodies,
     /// For each round, the hashes of the blocks that its proposer signed, in order of arrival.
     proposed_hashes: BTreeMap<Round, Vec<Hash>>,
     /// Rounds for which a signed proposal arrived with bytes that are not the proposed block.
@@ -178,7 +178,7 @@ struct CurrentHeight {
     was_executing_at_first_timeout: bool,
     /// Lower bound of the propose, prevote and precommit timeouts. Slow executions raise it: see
     /// [`checks`].
-    min_timeout: Duration,
+    min_step_timeout: Duration,
     /// For each validator, the highest round of this height in which it sent a message.
     highest_round_seen: BTreeMap<PublicKey, Round>,
     /// Proposals that the core has received. Further copies are not passed to the core.
@@ -198,7 +198,7 @@ pub struct Driver {
     config: ConsensusConfig,
     signer: ConsensusSigner,
     /// Reads the headers of encoded blocks.
-    block_summaries: SummaryCache,
+    block_summaries: BlockSummaryCache,
     /// The height being decided; `None` until the first height is entered.
     current: Option<CurrentHeight>,
     /// Authenticated messages for heights that the core cannot take yet.
@@ -206,11 +206,11 @@ pub struct Driver {
 
     amnesia_check: AmnesiaCheck,
     /// What the disk says that the log has lost. A turn that changes this also stores it.
-    persisted_amnesia: Amnesia,
+    persisted_amnesia: KnownLogLosses,
     /// The highest vote received from each validator, to answer that validator's amnesia check.
     highest_votes: HighestVotes,
     /// When votes last arrived from each validator.
-    attendance: Attendance,
+    attendance: VoteAttendance,
     /// Network latencies between the validators.
     latencies: ValidatorLatencies,
     /// Validators whose connection has closed, and from which no vote or proposal for the current
@@ -230,12 +230,12 @@ pub struct Driver {
     is_old_copy: bool,
 
     /// Decides when messages of later heights trigger a sync.
-    peers_ahead: SyncTrigger,
+    sync_trigger: SyncTrigger,
     /// Timers that are set, and have neither fired nor been cancelled.
     active_timers: BTreeSet<TimerId>,
 
     /// Whether anything waits for a block, such as a transaction or an epoch record.
-    has_work: bool,
+    has_pending_work: bool,
     /// Whether everything that waits for a block is a heavy transaction.
     has_only_heavy_work: bool,
     heavy_rounds: HeavyRounds,
@@ -250,7 +250,7 @@ pub struct Driver {
     /// Decides how long this node lets transactions gather for its next block.
     pace: BlockPacer,
     /// Limits how often the leader skips the pause between heights.
-    block_credit: BlockCredit,
+    block_credit: PauseSkipCredit,
     /// The highest [`ConsensusConfig::max_block_bytes`] of any height so far.
     highest_max_block_bytes: usize,
 
@@ -278,13 +278,13 @@ impl Driver {
 
         Self {
             signer,
-            block_summaries: SummaryCache::new(config.read_summary),
+            block_summaries: BlockSummaryCache::new(config.read_summary),
             current: None,
             future_messages: FutureMessages::default(),
             amnesia_check: AmnesiaCheck::default(),
-            persisted_amnesia: Amnesia::default(),
+            persisted_amnesia: KnownLogLosses::default(),
             highest_votes: HighestVotes::default(),
-            attendance: Attendance::new(config.key.public()),
+            attendance: VoteAttendance::new(config.key.public()),
             latencies: ValidatorLatencies::new(config.key.public()),
             suspected_validators: BTreeSet::new(),
             last_own_vote: None,
@@ -292,9 +292,9 @@ impl Driver {
             lost_seal_epoch: None,
             frontier: None,
             is_old_copy: false,
-            peers_ahead: SyncTrigger::default(),
+            sync_trigger: SyncTrigger::default(),
             active_timers: BTreeSet::new(),
-            has_work: false,
+            has_pending_work: false,
             has_only_heavy_work: false,
             heavy_rounds: HeavyRounds::default(),
             backlog_transactions: 0,
@@ -302,7 +302,7 @@ impl Driver {
             is_shutting_down: false,
             build_budget: BuildBudget::new(&config.timing),
             pace: BlockPacer::new(&config.timing),
-            block_credit: BlockCredit::new(batch_timeout),
+            block_credit: PauseSkipCredit::new(batch_timeout),
             highest_max_block_bytes: config.max_block_bytes,
             now: Now::ZERO,
             broadcast_count: 0,
@@ -317,14 +317,14 @@ impl Driver {
 
     /// Restores what the log is known to have lost, as [`Startup`](crate::StartupDecision) determined it.
     /// Must be called before [`Self::replay`].
-    pub fn restore_amnesia(&mut self, amnesia: Amnesia) {
+    pub fn restore_amnesia(&mut self, amnesia: KnownLogLosses) {
         self.persisted_amnesia = amnesia;
         self.lost_seal_epoch = amnesia.lost_seal;
     }
 
     /// Returns what the log is known to have lost.
-    pub fn amnesia(&self) -> Amnesia {
-        Amnesia {
+    pub fn amnesia(&self) -> KnownLogLosses {
+        KnownLogLosses {
             lost_votes: self.amnesia_check.lost_votes(),
             lost_seal: self.lost_seal_epoch,
         }
@@ -387,9 +387,9 @@ impl Driver {
         };
 
         if self.heavy_rounds.started_at_height(current.start.height) {
-            current.min_timeout.max(HEAVY_TIMEOUT)
+            current.min_step_timeout.max(HEAVY_TIMEOUT)
         } else {
-            current.min_timeout
+            current.min_step_timeout
         }
     }
 
@@ -510,7 +510,7 @@ impl Driver {
     }
 
     /// Returns when each validator of the current epoch last voted, including this node.
-    pub fn last_votes(&self) -> impl Iterator<Item = &LastVote> {
+    pub fn last_votes(&self) -> impl Iterator<Item = &LastReceivedVote> {
         self.attendance.last_votes()
     }
 
@@ -564,7 +564,7 @@ impl Driver {
     }
 
     /// Returns whether a change of the validator set may count on this validator's vote. See
-    /// [`Attendance::is_voting`].
+    /// [`VoteAttendance::is_voting`].
     pub(crate) fn is_voting(&self, now: Now, validator: &PublicKey) -> bool {
         self.attendance.is_voting(now, validator)
     }
@@ -780,8 +780,10 @@ impl Driver {
         self.broadcast_count = self.broadcast_count.wrapping_add(1);
         let copy = (self.config.incarnation << 32) | u64::from(self.broadcast_count);
 
-        self.effects
-            .push(Effect::Broadcast(Message { copy, payload }));
+        self.effects.push(Effect::Broadcast(Message {
+            copy_number: copy,
+            payload,
+        }));
     }
 
     /// Broadcasts a proposal together with its block, of which the core knows only the hash.
@@ -823,7 +825,7 @@ impl Driver {
             return;
         };
         match current.bodies.get(&certificate.block) {
-            Some(body) if body.state == BodyState::Valid => {
+            Some(body) if body.state == BlockCheckState::Valid => {
                 let block_bytes = body.bytes.clone();
                 self.vote_late(&certificate);
                 self.effects.push(Effect::Commit {
@@ -833,7 +835,7 @@ impl Driver {
             }
             // The block was evicted to make room for other blocks. Fetch it from a peer by sync.
             _ => self.effects.push(Effect::StartSync {
-                height_seen: certificate.height.next(),
+                peers_height: certificate.height.next(),
             }),
         }
 
@@ -908,7 +910,9 @@ impl Driver {
                 self.set_timer(TimerKind::SyncDelay, Round(0), after);
             }
             SyncTriggerAction::RequestSync(height_seen, retry_after) => {
-                self.effects.push(Effect::StartSync { height_seen });
+                self.effects.push(Effect::StartSync {
+                    peers_height: height_seen,
+                });
                 self.set_timer(TimerKind::SyncDelay, Round(0), retry_after);
             }
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use axolotl_common::{
     CommitCertificate, VoteKind,
-    recovery::{SealNote, ValidatorSets},
+    recovery::{SignedSealNote, ValidatorSets},
 };
 
 use self::bench::{
@@ -114,7 +114,7 @@ fn a_sealed_node_syncs_to_later_heights_but_does_not_vote_there() {
     let effects = bench.step(behind);
     assert!(
         effects.contains(&Effect::StartSync {
-            height_seen: Height(6)
+            peers_height: Height(6)
         }),
         "{effects:?}"
     );
@@ -225,16 +225,26 @@ fn a_recovery_statement_reports_the_same_lock_and_votes_after_a_restart() {
     assert_eq!(statement.check(&chain(), &sets), Ok(()));
     assert_eq!(statement.author, key(1).public());
     assert_eq!(statement.volume, VolumeId([1; 16]));
-    assert_eq!((statement.sealed, statement.ballot), (EPOCH, ballot()));
-    assert_eq!((statement.head, statement.governing), (Height(4), EPOCH));
+    assert_eq!(
+        (statement.sealed_epoch, statement.ballot),
+        (EPOCH, ballot())
+    );
+    assert_eq!(
+        (statement.head, statement.governing_epoch),
+        (Height(4), EPOCH)
+    );
     let lock = statement.lock.clone().unwrap();
     let (hash, bytes) = block(1);
     assert_eq!((lock.block(), lock.round()), (hash, Round(0)));
-    assert_eq!(lock.carries, Some(Epoch(1)), "as the block says");
+    assert_eq!(
+        lock.carried_record_epoch,
+        Some(Epoch(1)),
+        "as the block says"
+    );
     let last = statement.last_vote.unwrap().vote;
     assert_eq!((last.kind, last.block), (VoteKind::Precommit, Some(hash)));
     let seen: Vec<_> = statement
-        .seen
+        .highest_peer_votes
         .iter()
         .map(|v| (v.vote.validator, v.vote.kind))
         .collect();
@@ -318,10 +328,10 @@ fn a_recovery_statement_fails_if_the_log_lost_the_locked_block_or_its_proof() {
     let bench = Bench::locked();
     for (lost, keep) in [
         (
-            LostLock::Block,
+            MissingLockPart::Block,
             (|entry| !matches!(entry, LogEntry::Block { .. })) as fn(&LogEntry) -> bool,
         ),
-        (LostLock::Proof, |entry| {
+        (MissingLockPart::Proof, |entry| {
             let prevote = |v: &SignedVote| v.vote.kind == VoteKind::Prevote;
             !matches!(entry, LogEntry::Vote(v) if prevote(v) && v.vote.validator != key(1).public())
         }),
@@ -338,10 +348,10 @@ fn a_recovery_statement_fails_if_the_log_lost_the_locked_block_or_its_proof() {
 }
 
 /// Returns a member's own signed statement that it is sealed.
-fn note(author: u8, epoch: u64) -> SealNote {
+fn note(author: u8, epoch: u64) -> SignedSealNote {
     let bench = Bench::new(author);
     let mut statement = bench.statement();
-    statement.sealed = Epoch(epoch);
+    statement.sealed_epoch = Epoch(epoch);
     statement.sign(&chain(), &key(author)).seal_note()
 }
 
@@ -356,7 +366,7 @@ fn a_validator_whose_log_lost_its_seal_stops_voting_in_that_epoch() {
         // Nobody else can sign this in the member's name.
         for forged in [
             note(2, 3),
-            SealNote {
+            SignedSealNote {
                 epoch: Epoch(7),
                 ..note(1, 3)
             },

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use axolotl_common::{
     CommitCertificate, Epoch, Hash, Height, PublicKey, Round, Signature, VoteKind,
     membership::MAX_MEMBERS,
-    recovery::{Ballot, SealNote, StatedLock, Statement},
+    recovery::{Ballot, SealStatement, SignedSealNote, StatedLock},
     sim_assert,
 };
 
@@ -42,7 +42,7 @@ pub struct StatedHead {
 
 /// The part of a lock that the log has lost. A node with such a log does not count as a survivor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum LostLock {
+pub enum MissingLockPart {
     /// The quorum's prevotes for the locked block.
     #[error("the proof of the lock is missing")]
     Proof,
@@ -117,7 +117,7 @@ impl Driver {
         ballot: Ballot,
         head: StatedHead,
         read_record_epoch: impl Fn(&[u8]) -> Option<Epoch>,
-    ) -> Result<Statement, LostLock> {
+    ) -> Result<SealStatement, MissingLockPart> {
         // The chain may already have stored the block of the driver's current height. A lock at
         // that height no longer matters.
         let lock_above_head = self
@@ -126,11 +126,11 @@ impl Driver {
             .filter(|lock| lock.round == Round(0) || !mutant!(LaterLockHidden));
         let stated_lock = match lock_above_head {
             Some(lock) => {
-                let proof = lock.proof.ok_or(LostLock::Proof)?;
-                let bytes = lock.bytes.ok_or(LostLock::Block)?;
+                let proof = lock.proof.ok_or(MissingLockPart::Proof)?;
+                let bytes = lock.bytes.ok_or(MissingLockPart::Block)?;
                 Some(StatedLock {
-                    proof,
-                    carries: read_record_epoch(&bytes),
+                    proof_of_lock: proof,
+                    carried_record_epoch: read_record_epoch(&bytes),
                 })
             }
             None => None,
@@ -142,18 +142,18 @@ impl Driver {
             .all()
             .filter(|signed| signed.vote.validator != me);
 
-        Ok(Statement {
+        Ok(SealStatement {
             author: me,
             volume: self.config.volume,
-            sealed: epoch,
+            sealed_epoch: epoch,
             ballot,
             head: head.height,
             head_hash: head.hash,
             certificate: head.certificate,
-            governing: head.governing_epoch,
+            governing_epoch: head.governing_epoch,
             lock: stated_lock,
             last_vote: self.last_own_vote,
-            seen: votes_of_others.take(MAX_MEMBERS).copied().collect(),
+            highest_peer_votes: votes_of_others.take(MAX_MEMBERS).copied().collect(),
         })
     }
 
@@ -227,7 +227,11 @@ impl Driver {
 
     /// Handles another node's proof that this node has sealed an epoch. If the log lacks that seal,
     /// the log was rolled back, and this node must still keep its promise not to vote in the epoch.
-    pub(super) fn on_own_seal_seen(&mut self, now: Now, note: &SealNote) -> Result<(), FatalError> {
+    pub(super) fn on_own_seal_seen(
+        &mut self,
+        now: Now,
+        note: &SignedSealNote,
+    ) -> Result<(), FatalError> {
         let highest_known_seal = self.sealed_epoch.max(self.lost_seal_epoch);
         if highest_known_seal.is_some_and(|known| note.epoch <= known) {
             return Ok(());

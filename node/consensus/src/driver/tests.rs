@@ -7,7 +7,7 @@ mod twins;
 
 use std::{collections::VecDeque, sync::Arc};
 
-use axolotl_common::{CommitCertificate, Origin, ValidatorSet, genesis::Timing};
+use axolotl_common::{CommitCertificate, Origin, ValidatorSet, genesis::ConsensusTiming};
 
 use super::*;
 use crate::{
@@ -29,7 +29,7 @@ fn summary(bytes: &[u8]) -> Option<BlockSummary> {
         hash: Hash::sha256(bytes),
         height: Height(u64::from_be_bytes(bytes.get(..8)?.try_into().ok()?)),
         builder: PublicKey(bytes.get(8..40)?.try_into().ok()?),
-        has_record: false,
+        carries_epoch_record: false,
     })
 }
 
@@ -39,7 +39,7 @@ fn config(number: u8) -> ConsensusConfig {
         key: key(number),
         volume: VolumeId([number; 16]),
         incarnation: 1,
-        timing: Timing::default(),
+        timing: ConsensusTiming::default(),
         leader_terms: LeaderTerms {
             origin: Origin::ZERO,
             term_blocks: 1_000,
@@ -55,10 +55,10 @@ fn start(height: u64, validators: &Arc<ValidatorSet>, builder: Option<PublicKey>
         height: Height(height),
         validators: Arc::clone(validators),
         limits: None,
-        last_builder: builder,
-        successor: None,
+        parent_builder: builder,
+        named_next_leader: None,
         previous_validators: None,
-        last_certificate: None,
+        parent_certificate: None,
     }
 }
 
@@ -246,7 +246,10 @@ fn vote(epoch: u64, height: u64, round: u32, validator: u8) -> Message {
         validator: key(validator).public(),
     };
     let payload = Payload::Vote(signer.sign_vote(vote).unwrap().unwrap());
-    Message { copy: 0, payload }
+    Message {
+        copy_number: 0,
+        payload,
+    }
 }
 
 fn proposal(round: u32, proposer: u8, builder: u8, height: u64) -> (Message, Hash, Bytes) {
@@ -264,7 +267,14 @@ fn proposal(round: u32, proposer: u8, builder: u8, height: u64) -> (Message, Has
         proposal: signer.sign_proposal(proposal).unwrap().unwrap(),
         block: bytes.clone(),
     };
-    (Message { copy: 0, payload }, hash, bytes)
+    (
+        Message {
+            copy_number: 0,
+            payload,
+        },
+        hash,
+        bytes,
+    )
 }
 
 #[test]
@@ -281,7 +291,7 @@ fn admission_depends_on_epoch_height_signature_and_block() {
         }
         message
     };
-    use Admission::{Accept, Ignore, Reject};
+    use MessageAdmission::{Accept, Ignore, Reject};
     let table = [
         (vote(3, 5, 0, 2), Accept),
         (vote(3, 6, 0, 2), Accept),
@@ -384,13 +394,13 @@ fn the_limits_of_a_new_height_replace_the_block_size_and_interval() {
     // A peer that is ahead may have another limit.
     assert_eq!(
         driver.judge(&large(5)),
-        Admission::Reject("block is too large")
+        MessageAdmission::Reject("block is too large")
     );
     assert_eq!(
         driver.judge(&large(6)),
-        Admission::Ignore("larger than the limit of this node's height")
+        MessageAdmission::Ignore("larger than the limit of this node's height")
     );
-    let limits = Some(crate::HeightLimits {
+    let limits = Some(crate::ConsensusParams {
         min_block_interval_ms: 700,
         empty_block_interval_ms: 1_000,
         max_block_bytes: 2_000,
@@ -440,7 +450,7 @@ fn a_txpool_backlog_lengthens_the_pause_between_blocks_only_with_a_fixed_fee() {
         driver.pace.note_build_started(ms(100));
         driver.pace.note_block_built(10, 10_000_000);
         let mut next = start(6, &set, Some(key(1).public()));
-        next.limits = Some(crate::HeightLimits {
+        next.limits = Some(crate::ConsensusParams {
             min_block_interval_ms: 0,
             empty_block_interval_ms: 5_000,
             max_block_bytes: 1_000,
@@ -470,7 +480,7 @@ fn at_light_load_the_leader_skips_the_pause_between_blocks_while_it_has_credit()
             let (mut driver, set) = at_height_five();
             driver.config.timing.batch_timeout_ms = Some(250);
             driver.config.timing.min_block_interval_ms = min_interval_ms;
-            driver.block_credit = BlockCredit::new(Duration::from_millis(250));
+            driver.block_credit = PauseSkipCredit::new(Duration::from_millis(250));
             driver.pace.note_block_built(transactions, 21_000);
             let next = start(height, &set, Some(key(leader).public()));
             driver.step(Now::ZERO, Input::HasWork(is_work_first));
@@ -537,7 +547,7 @@ fn a_leader_that_shuts_down_names_a_successor_without_waiting_for_work() {
     for (height, builder, leads) in [(21, 1, true), (22, 2, false)] {
         let start = start(height, &net.set, Some(key(builder).public()));
         let effects = leader.step(Now::ZERO, Input::BeginHeight(start));
-        let names = |effect: &Effect| matches!(effect, Effect::BuildBlock { successor, .. } if successor.is_some());
+        let names = |effect: &Effect| matches!(effect, Effect::BuildBlock { next_leader: successor, .. } if successor.is_some());
         assert_eq!(effects.iter().any(names), leads, "{effects:?}");
         assert_eq!(leader.is_transferring_leadership(), leads);
     }
@@ -563,10 +573,10 @@ fn an_idle_height_starts_no_round_until_work_arrives() {
         effects.contains(&Effect::BuildBlock {
             height: Height(6),
             round: Round(0),
-            budget: Duration::from_millis(150),
-            allows_heavy: true,
+            execution_time_budget: Duration::from_millis(150),
+            allows_heavy_transaction: true,
             record: None,
-            successor: None,
+            next_leader: None,
         }),
         "{effects:?}"
     );
@@ -592,7 +602,9 @@ fn an_idle_height_starts_no_round_until_work_arrives() {
 fn messages_of_later_heights_or_newer_epochs_trigger_a_sync() {
     let behind = |effects: &[Effect]| {
         effects.iter().find_map(|effect| match effect {
-            Effect::StartSync { height_seen } => Some(height_seen.0),
+            Effect::StartSync {
+                peers_height: height_seen,
+            } => Some(height_seen.0),
             _ => None,
         })
     };
@@ -632,7 +644,7 @@ fn a_vote_for_a_long_decided_height_gets_the_certificate_at_a_limited_rate() {
         signatures: Vec::new(),
     });
     let next = HeightStart {
-        last_certificate,
+        parent_certificate: last_certificate,
         ..start(6, &set, None)
     };
     driver.step(ms(1_000), Input::BeginHeight(next));
@@ -707,7 +719,7 @@ fn a_replay_resends_the_same_votes_with_new_copy_numbers() {
         }
         for message in sent(&effects) {
             assert_eq!(message.payload, before[0].payload);
-            assert_ne!(message.copy, before[0].copy);
+            assert_ne!(message.copy_number, before[0].copy_number);
         }
         let complete = survived == records.len();
         assert!(!complete || sent(&effects).len() == 1, "{effects:?}");

@@ -25,12 +25,12 @@ pub struct PeerHeartbeat {
     /// Increases with each heartbeat of the author, also across restarts, to expose replays.
     pub sequence: u64,
     /// Whether the author may vote. A sealed validator, for example, may not.
-    pub votes: bool,
+    pub is_able_to_vote: bool,
     /// Whether the author asks for frequent empty blocks, because something waits for votes or for
     /// further heights.
-    pub wants_blocks: bool,
+    pub wants_frequent_blocks: bool,
     /// The validators that the author has seen exit.
-    pub exited: Vec<PublicKey>,
+    pub validators_seen_exiting: Vec<PublicKey>,
 }
 
 impl PeerHeartbeat {

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use axolotl_common::{Epoch, Height, Origin, VolumeId, genesis::Timing};
+use axolotl_common::{Epoch, Height, Origin, VolumeId, genesis::ConsensusTiming};
 
 use super::*;
 use crate::{
@@ -18,9 +18,9 @@ fn idle_validator() -> (Heartbeats, Driver) {
         key: key(1),
         volume: VolumeId([1; 16]),
         incarnation: 1,
-        timing: Timing {
+        timing: ConsensusTiming {
             empty_block_interval_ms: 60_000,
-            ..Timing::default()
+            ..ConsensusTiming::default()
         },
         leader_terms: LeaderTerms {
             origin: Origin::ZERO,
@@ -36,10 +36,10 @@ fn idle_validator() -> (Heartbeats, Driver) {
         height: Height(5),
         validators: Arc::new(set(0, &[1, 2, 3, 4])),
         limits: None,
-        last_builder: None,
-        successor: None,
+        parent_builder: None,
+        named_next_leader: None,
         previous_validators: None,
-        last_certificate: None,
+        parent_certificate: None,
     };
     driver.replay(Now::ZERO, start, Vec::new());
     for from in [2, 3, 4].map(|number| key(number).public()) {
@@ -55,9 +55,9 @@ fn heartbeat(author: u8, sequence: u64) -> PeerHeartbeat {
         height: Height(5),
         validator: key(author).public(),
         sequence,
-        votes: true,
-        wants_blocks: false,
-        exited: Vec::new(),
+        is_able_to_vote: true,
+        wants_frequent_blocks: false,
+        validators_seen_exiting: Vec::new(),
     }
 }
 
@@ -70,14 +70,17 @@ fn only_new_authentic_heartbeats_of_this_height_count() {
     let (mut heartbeats, driver) = idle_validator();
     assert_eq!(
         heartbeats.receive(SECOND, &driver, signed(2, 7)),
-        Admission::Accept
+        MessageAdmission::Accept
     );
     let earlier = PeerHeartbeat {
         height: Height(4),
         ..heartbeat(3, 1)
     };
     let mut altered = signed(3, 1);
-    altered.heartbeat.exited.push(key(4).public());
+    altered
+        .heartbeat
+        .validators_seen_exiting
+        .push(key(4).public());
     for (refused, is_fault) in [
         (earlier.sign(&chain(), &key(3)), false),
         (signed(1, 1), false),
@@ -87,9 +90,9 @@ fn only_new_authentic_heartbeats_of_this_height_count() {
         (altered, true),
     ] {
         let found = heartbeats.receive(2 * SECOND, &driver, refused.clone());
-        assert_ne!(found, Admission::Accept, "{refused:?}");
+        assert_ne!(found, MessageAdmission::Accept, "{refused:?}");
         assert_eq!(
-            matches!(found, Admission::Reject(_)),
+            matches!(found, MessageAdmission::Reject(_)),
             is_fault,
             "{refused:?}"
         );
@@ -112,7 +115,7 @@ fn a_flood_of_heartbeats_is_relayed_only_four_times_a_second() {
     let (mut heartbeats, driver) = idle_validator();
     let relayed = (0..1_000).filter(|ms| {
         let now = Duration::from_millis(*ms);
-        heartbeats.receive(now, &driver, signed(2, *ms)) == Admission::Accept
+        heartbeats.receive(now, &driver, signed(2, *ms)) == MessageAdmission::Accept
     });
     assert_eq!(relayed.count(), 4);
 }
@@ -133,8 +136,8 @@ fn a_block_is_due_when_a_heartbeat_is_missed_or_asks_for_one() {
     );
     for (sequence, votes, wants_blocks) in [(2, true, true), (3, false, false)] {
         let asks = PeerHeartbeat {
-            votes,
-            wants_blocks,
+            is_able_to_vote: votes,
+            wants_frequent_blocks: wants_blocks,
             ..heartbeat(4, sequence)
         };
         heartbeats.receive(22 * SECOND, &driver, asks.sign(&chain(), &key(4)));

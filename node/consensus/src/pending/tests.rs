@@ -1,8 +1,8 @@
 use std::time::Duration;
 
 use axolotl_common::{
-    Appointment, Decision, EpochRecord, ForkActivation, ForkChange, Hash, KeyPair, OfflineKeys,
-    PublicKey,
+    Appointment, ApprovableDecision, EpochRecord, ForkActivation, ForkChange, Hash, KeyPair,
+    OfflineKeys, PublicKey,
 };
 
 use super::*;
@@ -20,8 +20,8 @@ fn with<T>(
 ) -> T {
     then(&RecordCheckContext {
         chain: &chain(),
-        authorities: &Authorities {
-            genesis_key: Some(authority().public()),
+        authorities: &GenesisAuthorities {
+            first_authority_key: Some(authority().public()),
             offline_keys: Some(OfflineKeys {
                 keys: vec![key(91).public()],
                 threshold: 1,
@@ -32,7 +32,7 @@ fn with<T>(
         forks: ForkSchedule::default(),
         genesis_fork: Fork::PRAGUE,
         params: &ParamsSchedule::default(),
-        fixed_params: &FixedParams::default(),
+        fixed_params: &GenesisOnlyParams::default(),
     })
 }
 
@@ -40,7 +40,7 @@ fn record(validators: &ValidatorSet, number: u64, expiry: Option<u64>) -> EpochR
     EpochRecord {
         number: Epoch(number),
         kind: RecordKind::Planned,
-        succeeds: validators.record_hash(),
+        predecessor_hash: validators.record_hash(),
         members: vec![member(5)],
         base_height: Height(9),
         expiry_height: expiry.map(Height),
@@ -54,7 +54,7 @@ fn offer(
     pending: &mut PendingRecords,
     at: &RecordCheckContext<'_>,
     signed: &SignedRecord,
-) -> Result<RecordInsertion, PlannedRecordRefusal> {
+) -> Result<PendingRecordInsertion, PlannedRecordRefusal> {
     pending.insert(at, signed, Duration::ZERO, |_| false)
 }
 
@@ -74,7 +74,7 @@ fn a_record_becomes_pending_only_if_the_next_block_may_carry_it() {
     let in_force = set(0, &[1, 2, 3, 4]);
     let good = record(&in_force, 3, Some(20));
     let elsewhere = EpochRecord {
-        succeeds: Hash([1; 32]),
+        predecessor_hash: Hash([1; 32]),
         ..good.clone()
     };
     let forced = EpochRecord {
@@ -108,11 +108,11 @@ fn a_record_becomes_pending_only_if_the_next_block_may_carry_it() {
     with(&in_force, 10, |at| {
         assert_eq!(
             offer(&mut pending, at, &good),
-            Ok(RecordInsertion::Inserted)
+            Ok(PendingRecordInsertion::Inserted)
         );
         assert_eq!(
             offer(&mut pending, at, &good),
-            Ok(RecordInsertion::AlreadyPending)
+            Ok(PendingRecordInsertion::AlreadyPending)
         );
     });
     assert_eq!(pending.newest(), Some(&good));
@@ -127,7 +127,11 @@ fn a_flood_of_records_does_not_evict_one_that_the_node_would_vote_for() {
     with(&in_force, 10, |at| {
         let mut offer = |number| pending.insert(at, &numbered(number), Duration::ZERO, is_useful);
         for number in [5, 3, 2, 4, 6, 7] {
-            assert_eq!(offer(number), Ok(RecordInsertion::Inserted), "{number}");
+            assert_eq!(
+                offer(number),
+                Ok(PendingRecordInsertion::Inserted),
+                "{number}"
+            );
         }
         assert_eq!(
             offer(3),
@@ -140,7 +144,7 @@ fn a_flood_of_records_does_not_evict_one_that_the_node_would_vote_for() {
     let offered = with(&in_force, 10, |at| {
         pending.insert(at, &numbered(3), Duration::ZERO, is_useful)
     });
-    assert_eq!(offered, Ok(RecordInsertion::Inserted));
+    assert_eq!(offered, Ok(PendingRecordInsertion::Inserted));
     assert_eq!(numbers(&pending), [2, 3, 6, 7]);
     // Two records of one number do not exclude each other.
     let other = EpochRecord {
@@ -148,7 +152,7 @@ fn a_flood_of_records_does_not_evict_one_that_the_node_would_vote_for() {
         ..record(&in_force, 7, None)
     };
     let offered = with(&in_force, 10, |at| offer(&mut pending, at, &signed(other)));
-    assert_eq!(offered, Ok(RecordInsertion::Inserted));
+    assert_eq!(offered, Ok(PendingRecordInsertion::Inserted));
     assert_eq!(numbers(&pending), [3, 6, 7, 7]);
 }
 
@@ -157,7 +161,7 @@ fn only_valid_approvals_of_old_or_new_validators_and_offline_keys_are_collected(
     let in_force = set(0, &[1, 2, 3, 4]);
     let plain = signed(record(&in_force, 3, None));
     let hash = plain.record.hash(&chain());
-    let by = |seed| Approval::new(&chain(), &Decision::Record { hash }, &key(seed));
+    let by = |seed| Approval::new(&chain(), &ApprovableDecision::Record { hash }, &key(seed));
     let with_approvals = |approvals: &[Approval]| SignedRecord {
         approvals: approvals.to_vec(),
         ..plain.clone()
@@ -168,25 +172,33 @@ fn only_valid_approvals_of_old_or_new_validators_and_offline_keys_are_collected(
     };
     let mut pending = PendingRecords::default();
     // (approvals offered, result, signers known afterwards)
-    let table: [(&[Approval], RecordInsertion, &[u8]); 7] = [
-        (&[by(5), by(9), forged], RecordInsertion::Inserted, &[5]),
-        (&[by(5)], RecordInsertion::AlreadyPending, &[5]),
+    let table: [(&[Approval], PendingRecordInsertion, &[u8]); 7] = [
+        (
+            &[by(5), by(9), forged],
+            PendingRecordInsertion::Inserted,
+            &[5],
+        ),
+        (&[by(5)], PendingRecordInsertion::AlreadyPending, &[5]),
         (
             &[by(4), by(91)],
-            RecordInsertion::ApprovalsAdded,
+            PendingRecordInsertion::ApprovalsAdded,
             &[5, 4, 91],
         ),
-        (&[], RecordInsertion::AlreadyPending, &[5, 4, 91]),
-        (&[by(9)], RecordInsertion::AlreadyPending, &[5, 4, 91]),
+        (&[], PendingRecordInsertion::AlreadyPending, &[5, 4, 91]),
+        (
+            &[by(9)],
+            PendingRecordInsertion::AlreadyPending,
+            &[5, 4, 91],
+        ),
         // A key costs one check in each message, and a forgery does not bar its owner.
         (
             &[forged, by(2)],
-            RecordInsertion::AlreadyPending,
+            PendingRecordInsertion::AlreadyPending,
             &[5, 4, 91],
         ),
         (
             &[by(2), forged],
-            RecordInsertion::ApprovalsAdded,
+            PendingRecordInsertion::ApprovalsAdded,
             &[5, 4, 91, 2],
         ),
     ];
@@ -220,12 +232,12 @@ fn a_fork_cancellation_is_pending_only_while_the_fork_is_scheduled_and_not_yet_a
         assert_eq!(refused.code(), "fork_change", "{refused}");
         let forks = ForkSchedule {
             in_force: Fork::PRAGUE,
-            next: Some(next),
+            next_activation: Some(next),
         };
         let mut at = RecordCheckContext { forks, ..*at };
         assert_eq!(
             offer(&mut pending, &at, &cancel),
-            Ok(RecordInsertion::Inserted)
+            Ok(PendingRecordInsertion::Inserted)
         );
         assert!(pending.drop_obsolete(&at).is_empty());
         at.next_height = next.height;
@@ -245,23 +257,27 @@ fn a_record_is_forgotten_when_it_is_in_force_superseded_or_expired() {
         (
             &in_force,
             12,
-            Some(RecordDropReason::Invalid(PlannedFault::Expired(Height(12)))),
+            Some(RecordDropReason::Invalid(PlannedRecordFault::Expired(
+                Height(12),
+            ))),
         ),
         (&of(&mine), 11, Some(RecordDropReason::InForce)),
         (
             &of(&other),
             11,
-            Some(RecordDropReason::Invalid(PlannedFault::WrongPredecessor {
-                succeeds: in_force.record_hash(),
-                in_force: of(&other).record_hash(),
-            })),
+            Some(RecordDropReason::Invalid(
+                PlannedRecordFault::WrongPredecessor {
+                    named_predecessor_hash: in_force.record_hash(),
+                    current_record_hash: of(&other).record_hash(),
+                },
+            )),
         ),
     ];
     let signed = signed(mine.clone());
     for (validators, height, expected) in table {
         let mut pending = PendingRecords::default();
         let offered = with(&in_force, 10, |at| offer(&mut pending, at, &signed));
-        assert_eq!(offered, Ok(RecordInsertion::Inserted));
+        assert_eq!(offered, Ok(PendingRecordInsertion::Inserted));
         let dropped = with(validators, height, |at| pending.drop_obsolete(at));
         assert_eq!(pending.newest().is_some(), expected.is_none());
         let expected = expected.map(|why| (Epoch(3), why));
@@ -270,7 +286,7 @@ fn a_record_is_forgotten_when_it_is_in_force_superseded_or_expired() {
     // A registry that does not know this yet sends the record once more.
     let mut pending = PendingRecords::default();
     let offered = with(&of(&mine), 11, |at| offer(&mut pending, at, &signed));
-    assert_eq!(offered, Ok(RecordInsertion::InForce));
+    assert_eq!(offered, Ok(PendingRecordInsertion::InForce));
     assert_eq!(pending.newest(), None);
 }
 
@@ -296,7 +312,7 @@ fn records_of_a_replaced_authority_are_evicted_first_despite_higher_numbers() {
         {
             assert_eq!(
                 offer(&mut pending, at, &record),
-                Ok(RecordInsertion::Inserted)
+                Ok(PendingRecordInsertion::Inserted)
             );
         }
     });
@@ -332,12 +348,15 @@ fn only_the_latest_valid_parameter_proposal_stays_pending() {
         let mut code = |signed| offer(&mut pending, at, &signed).map_err(|why| why.code());
         assert_eq!(
             code(signed(record(&in_force, 1, None))),
-            Ok(RecordInsertion::Inserted)
+            Ok(PendingRecordInsertion::Inserted)
         );
-        assert_eq!(code(gas(2, 30_000_000)), Ok(RecordInsertion::Inserted));
+        assert_eq!(
+            code(gas(2, 30_000_000)),
+            Ok(PendingRecordInsertion::Inserted)
+        );
         assert_eq!(
             code(params(3, ParamsChange::Withdraw)),
-            Ok(RecordInsertion::Inserted)
+            Ok(PendingRecordInsertion::Inserted)
         );
         assert_eq!(code(gas(2, 30_000_000)), Err("params_superseded"));
         assert_eq!(code(gas(4, 600_000_000)), Err("params_change"));

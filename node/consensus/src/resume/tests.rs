@@ -16,23 +16,23 @@ fn next() -> HeightStart {
         height: Height(5),
         validators: Arc::new(set(1, &[1, 2, 3, 4])),
         limits: None,
-        last_builder: None,
-        successor: None,
+        parent_builder: None,
+        named_next_leader: None,
         previous_validators: None,
-        last_certificate: None,
+        parent_certificate: None,
     }
 }
 
 /// Returns the disk of the first validator.
-fn disk(records: &[LogRecord]) -> DiskEvidence {
-    DiskEvidence {
+fn disk(records: &[LogRecord]) -> StartupDiskState {
+    StartupDiskState {
         key: key(1).public(),
         volume: next().validators.members()[0].volume_id,
         log_records: records.to_vec(),
-        log_holes: Vec::new(),
+        unreadable_log_positions: Vec::new(),
         epoch_records: Vec::new(),
         highest_block_ever_held: Height(4),
-        stored_amnesia: Amnesia::default(),
+        stored_amnesia: KnownLogLosses::default(),
     }
 }
 
@@ -42,7 +42,7 @@ fn decide(records: &[LogRecord]) -> StartupAction {
 
 fn loss(
     next: &HeightStart,
-    disk: &DiskEvidence,
+    disk: &StartupDiskState,
     certified: Option<&CommitCertificate>,
 ) -> Option<LossEvidence> {
     Some(
@@ -57,7 +57,7 @@ fn loss(
 fn certificate(signers: [u8; 3]) -> CommitCertificate {
     match decide(&[&signers.map(precommit)[..], &[block(1, 5)]].concat()) {
         StartupAction::StoreBlock {
-            proof: BlockProof::Certificate(certificate),
+            proof: FinalityProof::Certificate(certificate),
             ..
         } => certificate,
         other => panic!("{other:?}"),
@@ -116,7 +116,7 @@ fn a_lost_block_is_restored_from_the_log_only_with_its_bytes_and_a_precommit_quo
         decide(&[&[precommit(1), precommit(2), block(1, 6)][..], &last].concat())
     };
     let StartupAction::StoreBlock {
-        proof: BlockProof::Certificate(certificate),
+        proof: FinalityProof::Certificate(certificate),
         bytes,
     } = with([precommit(3), block(1, 5)])
     else {
@@ -140,7 +140,7 @@ fn a_lost_block_is_restored_from_the_log_only_with_its_bytes_and_a_precommit_quo
 
 #[test]
 fn startup_waits_for_sync_if_a_checkpoint_is_above_the_block_and_consensus_logs() {
-    let disk = DiskEvidence {
+    let disk = StartupDiskState {
         highest_block_ever_held: Height(5),
         ..disk(&[])
     };
@@ -160,8 +160,8 @@ fn unreadable_log_records_are_harmless_only_before_a_record_of_a_decided_height(
         record(0, 2, LogEntry::Seal),
     ];
     for hole in 0..=records.len() {
-        let disk = DiskEvidence {
-            log_holes: vec![hole],
+        let disk = StartupDiskState {
+            unreadable_log_positions: vec![hole],
             ..disk(&records)
         };
         assert_eq!(
@@ -176,7 +176,7 @@ fn unreadable_log_records_are_harmless_only_before_a_record_of_a_decided_height(
 fn a_log_that_lacks_the_own_precommit_in_the_head_certificate_counts_as_truncated() {
     let above = |signers| HeightStart {
         height: Height(6),
-        last_certificate: Some(certificate(signers)),
+        parent_certificate: Some(certificate(signers)),
         ..next()
     };
     let short = disk(&[vote(1, 1, 0, VoteKind::Prevote)]);
@@ -209,8 +209,8 @@ fn a_certificate_proves_a_lost_vote_only_with_a_valid_own_precommit_that_the_log
 fn a_stored_loss_of_votes_applies_unless_the_node_has_voted_since() {
     for (height, expected) in [(5, Some(LossEvidence::Vote)), (4, None)] {
         let mut disk = disk(&[precommit(1)]);
-        disk.stored_amnesia.lost_votes = Some(LostVotes {
-            up_to: (Epoch(1), Height(height)),
+        disk.stored_amnesia.lost_votes = Some(VotesLostFromLog {
+            highest_affected_position: (Epoch(1), Height(height)),
             evidence: LossEvidence::Vote,
         });
         assert_eq!(loss(&next(), &disk, None), expected);

@@ -15,9 +15,9 @@ const MAX_CAUGHT_UP_LAG_BLOCKS: u64 = 200;
 
 /// The parts of a [`LocalView`] that decide whether this node votes for a change of the validators.
 #[derive(Debug, Default)]
-pub(crate) struct SeatOutlook {
+pub(crate) struct PeerLivenessView {
     /// The generation of the authority that this node obeys.
-    pub(crate) obeyed_generation: u64,
+    pub(crate) obeyed_authority_generation: u64,
     /// See [`LocalView::has_fixed_administrators`].
     pub(crate) has_fixed_administrators: bool,
     /// Whether the chain has adopted the short form of signatures.
@@ -28,7 +28,7 @@ pub(crate) struct SeatOutlook {
     down_peers: BTreeSet<PublicKey>,
 }
 
-impl From<&LocalView> for SeatOutlook {
+impl From<&LocalView> for PeerLivenessView {
     fn from(node_view: &LocalView) -> Self {
         let own_epoch = node_view.validators.epoch();
         let own_height = node_view.head.height;
@@ -50,7 +50,7 @@ impl From<&LocalView> for SeatOutlook {
         }
 
         Self {
-            obeyed_generation: node_view.obeyed_generation(),
+            obeyed_authority_generation: node_view.obeyed_generation(),
             has_fixed_administrators: node_view.has_fixed_administrators,
             has_adopted_short_signatures: node_view.params.newest().short_signatures,
             caught_up_peers,
@@ -59,7 +59,7 @@ impl From<&LocalView> for SeatOutlook {
     }
 }
 
-impl SeatOutlook {
+impl PeerLivenessView {
     /// Returns whether the node with this key can be expected to vote if it has a seat in the epoch
     /// that follows `validators`.
     pub(crate) fn is_live(

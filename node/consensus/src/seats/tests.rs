@@ -1,6 +1,6 @@
 use axolotl_common::{
     Appointment, Approval, Epoch, EpochRecord, ForkActivation, ForkChange, Height, OfflineKeys,
-    VolumeId, owners::Founder,
+    VolumeId, owners::FoundingOwner,
 };
 
 use super::*;
@@ -8,9 +8,9 @@ use crate::test_support::{chain, key, member, set};
 
 const DELAY: Duration = Duration::from_secs(600);
 
-fn authorities() -> Authorities {
-    Authorities {
-        genesis_key: Some(key(99).public()),
+fn authorities() -> GenesisAuthorities {
+    GenesisAuthorities {
+        first_authority_key: Some(key(99).public()),
         offline_keys: Some(OfflineKeys {
             keys: [91, 92, 93].map(|seed| key(seed).public()).into(),
             threshold: 2,
@@ -23,7 +23,7 @@ fn change(members: Vec<Member>, approving: &[u8]) -> SignedRecord {
     let record = EpochRecord {
         number: Epoch(1),
         kind: RecordKind::Planned,
-        succeeds: set(0, &[1, 2, 3, 4]).record_hash(),
+        predecessor_hash: set(0, &[1, 2, 3, 4]).record_hash(),
         members,
         base_height: Height(9),
         expiry_height: None,
@@ -44,7 +44,8 @@ fn fork(change: ForkChange) -> SignedRecord {
 
 fn approved(mut signed: SignedRecord, approving: &[u8]) -> SignedRecord {
     let hash = signed.record.hash(&chain());
-    let sign = |seed: &u8| Approval::new(&chain(), &Decision::Record { hash }, &key(*seed));
+    let sign =
+        |seed: &u8| Approval::new(&chain(), &ApprovableDecision::Record { hash }, &key(*seed));
     signed.approvals = approving.iter().map(sign).collect();
     signed
 }
@@ -61,16 +62,16 @@ fn judge(
     generation: u64,
 ) -> Option<&'static str> {
     let is_silent = |other: &PublicKey| silent.iter().any(|seed| key(*seed).public() == *other);
-    let view = SeatView {
+    let view = SeatChangeContext {
         chain: &chain(),
-        rules: &SeatRules {
+        rules: &SeatChangeRules {
             authorities: authorities(),
             change_delay: DELAY,
             genesis_fork: Fork::PRAGUE,
             newest_fork: Fork::OSAKA,
-            ..SeatRules::default()
+            ..SeatChangeRules::default()
         },
-        obeyed_generation: generation,
+        obeyed_authority_generation: generation,
         validators: &set(0, &[1, 2, 3, 4]),
         is_silent: &is_silent,
         is_live: &|key| !is_silent(key),
@@ -273,13 +274,13 @@ fn changing_rewards_or_permissions_needs_the_offline_keys_even_after_the_delay()
 
 #[test]
 fn naming_the_first_owners_needs_their_approval_and_the_offline_keys_even_after_the_delay() {
-    let founder = Founder {
+    let founder = FoundingOwner {
         name: "thief".parse().unwrap(),
         key: key(80).public(),
         validators: (1..=4).map(|seed| key(seed).public()).collect(),
     };
     let mut record = change(members(&[1, 2, 3, 4]), &[]).record;
-    let ownership = Founder::ownership(&[founder], &record.members);
+    let ownership = FoundingOwner::ownership(&[founder], &record.members);
     record.ownership = Some(Box::new(ownership.unwrap()));
     let signed = record.sign(&chain(), &key(99));
     let table = [

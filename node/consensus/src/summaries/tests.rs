@@ -14,13 +14,13 @@ fn read(bytes: &[u8]) -> Option<BlockSummary> {
         hash: Hash([7; 32]),
         height: Height(height.into()),
         builder: PublicKey([1; 32]),
-        has_record: false,
+        carries_epoch_record: false,
     })
 }
 
 #[test]
 fn a_summary_is_cached_until_a_different_valid_block_is_read() {
-    let mut summaries = SummaryCache::new(read);
+    let mut summaries = BlockSummaryCache::new(read);
     let block = |bytes: &[u8]| Bytes::copy_from_slice(bytes);
     for (bytes, height, read) in [
         (block(&[1, 1]), Some(1), 1),

@@ -5,8 +5,8 @@ use axolotl_common::{
     ids::{MAX_HEIGHT, MAX_ROUND},
 };
 use axolotl_consensus::{
-    Amnesia, DecodeError, LogEntry, LogRecord, LossEvidence, LostVotes, Message, PeerHeartbeat,
-    SignedHeartbeat,
+    DecodeError, KnownLogLosses, LogEntry, LogRecord, LossEvidence, Message, PeerHeartbeat,
+    SignedHeartbeat, VotesLostFromLog,
     log_record::{BlockVerdict, StepTimer},
     message::{
         MAX_MESSAGE_OVERHEAD, Payload, PolkaCertificate, Proposal, RoundCertificate,
@@ -46,7 +46,10 @@ fn proposal(round: u32, valid_round: Option<u32>) -> SignedProposal {
 }
 
 fn message(payload: Payload) -> Message {
-    Message { copy: 5, payload }
+    Message {
+        copy_number: 5,
+        payload,
+    }
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -276,7 +279,7 @@ prop_compose! {
 proptest! {
     #[test]
     fn votes_round_trip_through_the_wire_and_log_formats(vote in any_vote(), copy: u64) {
-        let message = Message { copy, payload: Payload::Vote(vote) };
+        let message = Message { copy_number: copy, payload: Payload::Vote(vote) };
         prop_assert_eq!(Message::decode(&message.encode(), LIMIT), Ok(message));
         let record = LogRecord {
             epoch: vote.vote.epoch,
@@ -320,9 +323,9 @@ fn a_heartbeat_matches_its_golden_bytes_and_earlier_releases_ignore_it() {
             height: Height(9),
             validator: PublicKey([0xaa; 32]),
             sequence: 5,
-            votes: true,
-            wants_blocks: false,
-            exited: vec![PublicKey([0xbb; 32])],
+            is_able_to_vote: true,
+            wants_frequent_blocks: false,
+            validators_seen_exiting: vec![PublicKey([0xbb; 32])],
         },
         signature: Signature([0xcc; 64]),
     };
@@ -334,7 +337,7 @@ fn a_heartbeat_matches_its_golden_bytes_and_earlier_releases_ignore_it() {
     assert!(Message::is_of_newer_release(&bytes));
     let most = axolotl_common::membership::MAX_MEMBERS;
     for (exited, fits) in [(most, true), (most + 1, false)] {
-        signed.heartbeat.exited = vec![PublicKey([0xbb; 32]); exited];
+        signed.heartbeat.validators_seen_exiting = vec![PublicKey([0xbb; 32]); exited];
         let decoded = SignedHeartbeat::decode(&signed.encode());
         assert_eq!(decoded, fits.then(|| signed.clone()), "{exited} keys");
     }
@@ -353,13 +356,16 @@ fn stored_amnesia_state_decodes_from_its_golden_bytes() {
             b"\x01\x02\0\0\0\0\0\0\0",
         ]
         .concat();
-        let amnesia = Amnesia {
-            lost_votes: Some(LostVotes {
-                up_to: (Epoch(3), Height(9)),
+        let amnesia = KnownLogLosses {
+            lost_votes: Some(VotesLostFromLog {
+                highest_affected_position: (Epoch(3), Height(9)),
                 evidence: sign,
             }),
             lost_seal: Some(Epoch(2)),
         };
-        assert_eq!(borsh::from_slice::<Amnesia>(&stored).unwrap(), amnesia);
+        assert_eq!(
+            borsh::from_slice::<KnownLogLosses>(&stored).unwrap(),
+            amnesia
+        );
     }
 }

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use axolotl_common::Mandate;
+use axolotl_common::AuthorityMandate;
 use axolotl_common::{
     EpochRecord, Height, PublicKey, SignedRecord, VolumeId,
-    recovery::{Ballot, Promises},
+    recovery::{Ballot, RegistryPromises},
 };
-use axolotl_consensus::{Amnesia, DiskEvidence, LogEntry, LogRecord};
+use axolotl_consensus::{KnownLogLosses, LogEntry, LogRecord, StartupDiskState};
 use bytes::Bytes;
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
@@ -35,15 +35,15 @@ pub(crate) struct Disk {
     pub(crate) rotten: BTreeSet<usize>,
     /// Height of a checkpoint that is ahead of the block log.
     pub(crate) reached: Height,
-    pub(crate) amnesia: Amnesia,
+    pub(crate) amnesia: KnownLogLosses,
     pub(crate) chain: Chain,
     /// Recovery and forced records whose blocks were lost. They have files of their own.
     epochs: Vec<SignedRecord>,
     pub(crate) volume: VolumeId,
     /// Promises to registries.
-    pub(crate) promises: Promises,
+    pub(crate) promises: RegistryPromises,
     /// The authority whose directive was accepted last.
-    pub(crate) mandate: Mandate,
+    pub(crate) mandate: AuthorityMandate,
     pub(crate) staged: Option<Staged>,
     /// The chain contradicts a record of the authority: this volume is kept, and never votes again.
     pub(crate) conflict: bool,
@@ -58,12 +58,12 @@ impl Disk {
             flushed: 0,
             rotten: BTreeSet::new(),
             reached: chain.origin.height(),
-            amnesia: Amnesia::default(),
+            amnesia: KnownLogLosses::default(),
             chain,
             epochs: Vec::new(),
             volume,
-            promises: Promises::default(),
-            mandate: Mandate::default(),
+            promises: RegistryPromises::default(),
+            mandate: AuthorityMandate::default(),
             staged: None,
             conflict: false,
             is_full_copy: false,
@@ -120,7 +120,7 @@ impl Disk {
     }
 
     /// Reads what a starting node reads: the seals, and the log from the head's height on.
-    pub(crate) fn evidence(&mut self, key: PublicKey) -> DiskEvidence {
+    pub(crate) fn evidence(&mut self, key: PublicKey) -> StartupDiskState {
         let (mut records, mut holes) = (Vec::new(), Vec::new());
         for (number, record) in self.written().into_iter().enumerate() {
             if self.rotten.contains(&number) {
@@ -131,11 +131,11 @@ impl Disk {
                 holes.retain(|hole| *hole < records.len());
             }
         }
-        DiskEvidence {
+        StartupDiskState {
             key,
             volume: self.volume,
             log_records: records,
-            log_holes: holes,
+            unreadable_log_positions: holes,
             highest_block_ever_held: self.reached,
             epoch_records: self.epochs.clone(),
             stored_amnesia: self.amnesia,

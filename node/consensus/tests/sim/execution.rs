@@ -5,9 +5,9 @@ use std::{cell::RefCell, collections::BTreeMap, convert::Infallible};
 use axolotl_common::{
     ChainRef, EpochRecord, Hash, SignedRecord, ValidatorSet,
     recovery::{
-        BlockFault, ChainView, CheckDraft, DraftError, ExecuteAdopted, ExecutedAdoptedBlock,
-        RecordValidationError, RecoveryAssessment, ValidatorSets, check_acknowledgements,
-        check_draft,
+        AdoptedBlockExecution, AdoptedBlockFault, ChainView, DraftSignatureChecks,
+        ExecutedAdoptedBlock, RecordValidationError, RecoveryAssessment, RecoveryDraftError,
+        ValidatorSets, check_acknowledgements, check_draft,
     },
 };
 use bytes::Bytes;
@@ -17,8 +17,8 @@ use super::ledger::{self, Block, Chain, authorities, chain_ref};
 /// Cached results of the pure checks, which many nodes request with the same arguments.
 #[derive(Debug, Default)]
 pub(crate) struct Judged {
-    drafts: RefCell<BTreeMap<Hash, Result<RecoveryAssessment, DraftError>>>,
-    acknowledged: RefCell<BTreeMap<Hash, Result<(), DraftError>>>,
+    drafts: RefCell<BTreeMap<Hash, Result<RecoveryAssessment, RecoveryDraftError>>>,
+    acknowledged: RefCell<BTreeMap<Hash, Result<(), RecoveryDraftError>>>,
 }
 
 /// Executes the adopted block of a record on the head of a simulated chain.
@@ -27,11 +27,11 @@ pub(crate) struct Execution<'a> {
     pub(crate) judged: &'a Judged,
 }
 
-impl ExecuteAdopted for Execution<'_> {
+impl AdoptedBlockExecution for Execution<'_> {
     type Executed = Bytes;
     type Error = Infallible;
 
-    fn hash(&self, block: &[u8]) -> Result<Hash, BlockFault> {
+    fn hash(&self, block: &[u8]) -> Result<Hash, AdoptedBlockFault> {
         Ok(ledger::hash(block))
     }
 
@@ -39,26 +39,26 @@ impl ExecuteAdopted for Execution<'_> {
         &self,
         block: &[u8],
     ) -> Result<ExecutedAdoptedBlock<Bytes>, RecordValidationError<Infallible>> {
-        let decoded = Block::decode(block).ok_or_else(|| BlockFault::Undecodable {
+        let decoded = Block::decode(block).ok_or_else(|| AdoptedBlockFault::Undecodable {
             detail: "no block".into(),
         })?;
         let valid = self.chain.check(&decoded);
-        valid.map_err(|detail| BlockFault::Invalid { detail })?;
+        valid.map_err(|detail| AdoptedBlockFault::Invalid { detail })?;
         let set = |record: &EpochRecord| ValidatorSet::new(&chain_ref(), record, self.chain.rule);
         Ok(ExecutedAdoptedBlock {
-            executed: Bytes::copy_from_slice(block),
-            planned_set: decoded.record.as_ref().map(|signed| set(&signed.record)),
+            execution_result: Bytes::copy_from_slice(block),
+            carried_validator_set: decoded.record.as_ref().map(|signed| set(&signed.record)),
         })
     }
 }
 
-impl CheckDraft for Execution<'_> {
+impl DraftSignatureChecks for Execution<'_> {
     fn check_draft(
         &self,
         chain: &ChainRef,
         draft: &EpochRecord,
         sets: &ValidatorSets,
-    ) -> Result<RecoveryAssessment, DraftError> {
+    ) -> Result<RecoveryAssessment, RecoveryDraftError> {
         let mut asked = borsh::to_vec(draft).unwrap();
         for set in sets.values() {
             asked.extend(set.record_hash().0);
@@ -76,7 +76,7 @@ impl CheckDraft for Execution<'_> {
         chain: &ChainRef,
         signed: &SignedRecord,
         old: &ValidatorSet,
-    ) -> Result<(), DraftError> {
+    ) -> Result<(), RecoveryDraftError> {
         let mut asked = borsh::to_vec(signed).unwrap();
         asked.extend(old.record_hash().0);
         let mut known = self.judged.acknowledged.borrow_mut();

@@ -6,12 +6,12 @@ use std::{
 };
 
 use axolotl_common::{
-    Authorities, BlockProof, ChainRef, CommitCertificate, Epoch, EpochRecord, Fork, ForkSchedule,
-    Frontier, Hash, Height, KeyPair, KeyPrefix, Member, NodeId, Origin, ParamsSchedule, PublicKey,
-    QuorumRule, SignedRecord, ValidatorSet, VolumeId,
+    ChainRef, CommitCertificate, Epoch, EpochRecord, FinalityProof, Fork, ForkSchedule, Frontier,
+    GenesisAuthorities, Hash, Height, KeyPair, KeyPrefix, Member, NodeId, Origin, ParamsSchedule,
+    PublicKey, QuorumRule, SignedRecord, ValidatorSet, VolumeId,
     genesis::GenesisDocument,
-    membership::{PlannedFault, RecordKind, check_planned},
-    params::FixedParams,
+    membership::{PlannedRecordFault, RecordKind, check_planned},
+    params::GenesisOnlyParams,
     recovery::{ValidatorSets, with_set_added},
 };
 use axolotl_consensus::{BlockSummary, HeightStart};
@@ -63,7 +63,7 @@ pub(crate) fn summary(bytes: &[u8]) -> Option<BlockSummary> {
         hash: hash(bytes),
         height: block.height,
         builder: block.builder,
-        has_record: block.record.is_some(),
+        carries_epoch_record: block.record.is_some(),
     })
 }
 
@@ -98,8 +98,8 @@ pub(crate) fn authority() -> KeyPair {
 }
 
 /// Returns the keys that may sign records.
-pub(crate) fn authorities() -> &'static Authorities {
-    static AUTHORITIES: OnceLock<Authorities> = OnceLock::new();
+pub(crate) fn authorities() -> &'static GenesisAuthorities {
+    static AUTHORITIES: OnceLock<GenesisAuthorities> = OnceLock::new();
     AUTHORITIES.get_or_init(|| document().axolotl().authorities())
 }
 
@@ -146,14 +146,14 @@ pub(crate) struct Stored {
     pub(crate) block: Block,
     pub(crate) bytes: Bytes,
     pub(crate) hash: Hash,
-    pub(crate) proof: BlockProof,
+    pub(crate) proof: FinalityProof,
     /// Recovery and forced records that took force directly below the block.
     pub(crate) ahead: Vec<SignedRecord>,
 }
 
 impl Stored {
     fn begins_epoch(&self) -> bool {
-        let is_adopted = matches!(self.proof, BlockProof::Record(_));
+        let is_adopted = matches!(self.proof, FinalityProof::Record(_));
         self.block.record.is_some() || is_adopted || !self.ahead.is_empty()
     }
 }
@@ -370,11 +370,11 @@ impl Chain {
         }
     }
 
-    fn check_planned(&self, record: &SignedRecord) -> Result<(), PlannedFault> {
+    fn check_planned(&self, record: &SignedRecord) -> Result<(), PlannedRecordFault> {
         let height = self.height().next();
         if let Some(change) = record.record.kind.params() {
             self.params
-                .with_change(change, height, &FixedParams::default())?;
+                .with_change(change, height, &GenesisOnlyParams::default())?;
         }
         check_planned(&chain_ref(), authorities(), &self.set, height, record)
     }
@@ -385,7 +385,7 @@ impl Chain {
     }
 
     /// Appends a block. A record that is its proof takes force with it, and was checked before.
-    pub(crate) fn append(&mut self, bytes: Bytes, proof: BlockProof) -> Result<(), String> {
+    pub(crate) fn append(&mut self, bytes: Bytes, proof: FinalityProof) -> Result<(), String> {
         let block = Block::decode(&bytes).ok_or("not a block")?;
         self.check(&block)?;
         self.included.extend(&block.transactions);
@@ -405,7 +405,7 @@ impl Chain {
             ahead: std::mem::take(&mut self.ahead),
             proof: proof.clone(),
         }));
-        if let BlockProof::Record(signed) = proof {
+        if let FinalityProof::Record(signed) = proof {
             self.enter(&signed);
         }
         Ok(())
@@ -433,10 +433,10 @@ impl Chain {
             height: self.height().next(),
             validators: Arc::clone(&self.set),
             limits: None,
-            last_builder: last.map(|b| b.block.builder),
-            successor: last.and_then(|b| b.block.successor),
+            parent_builder: last.map(|b| b.block.builder),
+            named_next_leader: last.and_then(|b| b.block.successor),
             previous_validators: self.previous.clone(),
-            last_certificate: last.and_then(|b| b.proof.certificate().cloned()),
+            parent_certificate: last.and_then(|b| b.proof.certificate().cloned()),
         }
     }
 }

@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use axolotl_common::{FrontierProofs, Hash, Height, KeyPair, SignedRecord, genesis::Timing};
+use axolotl_common::{
+    FrontierProofs, Hash, Height, KeyPair, SignedRecord, genesis::ConsensusTiming,
+};
 use axolotl_consensus::{
-    ConsensusConfig, DiskEvidence, HangDetector, KnownHeads, LeaderTerms, Now,
-    PendingFrontierProofs, StartupDecision, TimerId, Validator,
+    ConsensusConfig, HangDetector, KnownHeads, LeaderTerms, Now, PendingFrontierProofs,
+    StartupDecision, StartupDiskState, TimerId, Validator,
     agent::{AgentConfig, ReplyTicket},
-    seats::SeatRules,
+    seats::SeatChangeRules,
     timestamps,
 };
 
@@ -69,7 +71,7 @@ pub(crate) struct Running {
     pub(crate) validator: Validator,
     pub(crate) hang: HangDetector,
     /// The log, until the chain has regained its lost blocks and consensus starts.
-    pub(crate) unreplayed: Option<DiskEvidence>,
+    pub(crate) unreplayed: Option<StartupDiskState>,
     /// What the registry showed at the start.
     pub(crate) proofs: FrontierProofs,
     pub(crate) witnesses: PendingFrontierProofs,
@@ -129,11 +131,11 @@ impl Node {
     /// Starts the node and returns what its log holds.
     pub(crate) fn boot(
         &mut self,
-        timing: Timing,
+        timing: ConsensusTiming,
         terms: LeaderTerms,
-        seats: SeatRules,
+        seats: SeatChangeRules,
         now: Micros,
-    ) -> DiskEvidence {
+    ) -> StartupDiskState {
         self.boot += 1;
         let config = ConsensusConfig {
             chain: ledger::chain_ref(),

@@ -8,7 +8,7 @@ use std::{
 use axolotl_common::FaultModel;
 use axolotl_common::{
     Epoch, Origin,
-    genesis::{GenesisTemplate, Timing},
+    genesis::{ConsensusTiming, GenesisTemplate},
     recovery::Ballot,
     registry_api::Heartbeat,
 };
@@ -54,7 +54,7 @@ impl Store {
         document["number"] = origin.height().0.into();
         let genesis = StoredGenesis {
             document,
-            hash: Some(chain_ref().genesis),
+            hash: Some(chain_ref().genesis_hash),
             record: genesis_record(origin, n).sign(&chain_ref(), &authority()),
         };
         Self {
@@ -72,15 +72,15 @@ impl Store {
 pub(crate) fn settings(n: usize, trust: FaultModel, fleet: Option<Fleet>) -> CoreSettings {
     CoreSettings {
         rules: ClusterRules {
-            max_nodes: fleet.map_or(MAX_NODES, |fleet| fleet.max_nodes),
+            max_validators: fleet.map_or(MAX_NODES, |fleet| fleet.max_nodes),
             spare_nodes: fleet.map_or(0, |fleet| fleet.spares),
             timings: Timings {
                 heartbeat_interval: HEARTBEAT,
                 ..Timings::PRODUCTION
             },
-            recovery_trust: trust,
+            survivor_fault_model: trust,
             replaced_data_ttl: KEEP_REPLACED,
-            full_copies: Some(FULL_COPIES),
+            full_history_nodes: Some(FULL_COPIES),
             zones: (0..fleet.map_or(0, |fleet| fleet.zones))
                 .map(zone)
                 .collect(),
@@ -92,7 +92,7 @@ pub(crate) fn settings(n: usize, trust: FaultModel, fleet: Option<Fleet>) -> Cor
             },
             ..ClusterRules::for_validators(n)
         },
-        genesis: GenesisTemplate::development(&Timing::default()),
+        genesis: GenesisTemplate::development(&ConsensusTiming::default()),
         authority: authority().into(),
         appointment: None,
     }

@@ -1,7 +1,7 @@
 //! A survivor of a lost quorum that lies to the registry.
 
 use axolotl_common::FaultModel;
-use axolotl_common::{Hash, QuorumRule, membership::MAX_EPOCH_STEP, recovery::Statement};
+use axolotl_common::{Hash, QuorumRule, membership::MAX_EPOCH_STEP, recovery::SealStatement};
 use rand::{Rng, SeedableRng, seq::SliceRandom};
 use rand_chacha::ChaCha8Rng;
 
@@ -28,10 +28,10 @@ pub(crate) enum Lie {
 }
 
 impl Lie {
-    pub(crate) fn tell(self, statement: &mut Statement) {
+    pub(crate) fn tell(self, statement: &mut SealStatement) {
         match self {
             Self::NoLock => statement.lock = None,
-            Self::FarSeal => statement.sealed.0 += MAX_EPOCH_STEP,
+            Self::FarSeal => statement.sealed_epoch.0 += MAX_EPOCH_STEP,
             Self::HigherHead => {
                 statement.head = statement.head.next();
                 statement.head_hash = Hash([13; 32]);

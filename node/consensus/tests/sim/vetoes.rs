@@ -3,7 +3,7 @@
 //! The runs with a thief have no registry, so any seal breaks the invariant `sealed`. In each, the chain is alive or is
 //! disturbed for less than the full veto.
 
-use axolotl_common::genesis::{DEFAULT_EXIT_VETO_MS, MAX_IDLE_INTERVAL_MS, Timing};
+use axolotl_common::genesis::{ConsensusTiming, DEFAULT_EXIT_VETO_MS, MAX_IDLE_INTERVAL_MS};
 use axolotl_registry_core::instance::InstanceOrigin;
 
 use super::{
@@ -27,7 +27,7 @@ type Events = Vec<(Micros, Fault)>;
 /// When a chain makes blocks. The default is a chain of an earlier release, with work.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pacing {
-    pub(crate) timing: Timing,
+    pub(crate) timing: ConsensusTiming,
     /// No transaction arrives before the faults are lifted.
     pub(crate) is_idle: bool,
     /// A hostile peer repeats the heartbeats that it has seen.
@@ -38,10 +38,10 @@ pub(crate) struct Pacing {
 
 /// Gives a run the exit veto, and one empty block a minute.
 pub(crate) fn with_heartbeats(mut setup: Setup) -> Setup {
-    setup.plan.pacing.timing = Timing {
+    setup.plan.pacing.timing = ConsensusTiming {
         exit_veto_ms: Some(DEFAULT_EXIT_VETO_MS),
         empty_block_interval_ms: MAX_IDLE_INTERVAL_MS,
-        ..Timing::default()
+        ..ConsensusTiming::default()
     };
     setup
 }

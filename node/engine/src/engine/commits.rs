@@ -21,18 +21,18 @@ struct CommitCounts {
     /// The number of transactions that this process has committed.
     committed_transactions: u64,
     /// When the current wait started.
-    waiting_since: Option<Instant>,
+    transactions_waiting_since: Option<Instant>,
     /// The longest wait since the last report.
-    longest_wait: Option<Duration>,
+    longest_transaction_wait: Option<Duration>,
 }
 
 impl CommitCounts {
     /// Updates the longest wait with the length of the current wait so far.
     fn update_longest_wait(&mut self, now: Instant) {
         let current_wait = self
-            .waiting_since
+            .transactions_waiting_since
             .map(|since| now.saturating_duration_since(since));
-        self.longest_wait = self.longest_wait.max(current_wait);
+        self.longest_transaction_wait = self.longest_transaction_wait.max(current_wait);
     }
 }
 
@@ -47,9 +47,9 @@ impl CommitMeter {
         counts.update_longest_wait(now);
 
         if has_transactions {
-            counts.waiting_since.get_or_insert(now);
+            counts.transactions_waiting_since.get_or_insert(now);
         } else {
-            counts.waiting_since = None;
+            counts.transactions_waiting_since = None;
         }
     }
 
@@ -71,14 +71,16 @@ impl CommitMeter {
 
         // The block ends the current wait. Any transactions that are still pending start a new one.
         counts.update_longest_wait(now);
-        if counts.waiting_since.is_some() {
-            counts.waiting_since = Some(now);
+        if counts.transactions_waiting_since.is_some() {
+            counts.transactions_waiting_since = Some(now);
         }
 
         // A block can arrive before its transactions reach the txpool. Report a wait of zero then,
         // because no wait at all would mean that the chain is idle.
         if transaction_count > 0 {
-            counts.longest_wait.get_or_insert(Duration::ZERO);
+            counts
+                .longest_transaction_wait
+                .get_or_insert(Duration::ZERO);
         }
     }
 
@@ -90,7 +92,7 @@ impl CommitMeter {
         let to_millis = |wait: Duration| u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
         CommitReport {
             transactions: counts.committed_transactions,
-            longest_wait_ms: counts.longest_wait.take().map(to_millis),
+            longest_wait_ms: counts.longest_transaction_wait.take().map(to_millis),
         }
     }
 }

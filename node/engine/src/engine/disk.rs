@@ -6,8 +6,8 @@ use std::path::Path;
 use axolotl_chain::{Chain, StorageError};
 use axolotl_common::{FrontierProofs, Height, SignedRecord, ValidatorSet};
 use axolotl_consensus::{
-    Amnesia, DiskEvidence, LogEntry, LogRecord, StartupAction, StartupDecision, agent::Unfitness,
-    proven_block,
+    KnownLogLosses, LogEntry, LogRecord, StartupAction, StartupDecision, StartupDiskState,
+    agent::Unfitness, proven_block,
 };
 use axolotl_ledger::{Block, block::has_record, peek_header};
 use axolotl_storage::{
@@ -17,15 +17,15 @@ use axolotl_storage::{
 
 use super::{EngineError, next_height_start};
 
-/// Name of the file in the data directory that holds the [`Amnesia`]. It exists only while the
+/// Name of the file in the data directory that holds the [`KnownLogLosses`]. It exists only while the
 /// consensus log is known to have lost something.
 const AMNESIA_RECORD: &str = "amnesia";
 
 /// Everything that consensus must know at startup about this node's past.
 #[derive(Clone, Debug)]
-pub struct PreviousRun {
+pub struct PreviousRunState {
     /// What the files in the data directory hold.
-    pub evidence: DiskEvidence,
+    pub evidence: StartupDiskState,
     /// Why this volume must never vote again.
     pub volume_unfitness: Option<Unfitness>,
     /// The registry's proofs of the frontier, not yet verified.
@@ -34,7 +34,7 @@ pub struct PreviousRun {
     pub is_held_as_old_copy: bool,
 }
 
-impl PreviousRun {
+impl PreviousRunState {
     /// Reads the consensus log from the head's height on, the last seal, and any stored reason not
     /// to vote. The caller adds what the registry reports.
     ///
@@ -76,12 +76,12 @@ impl PreviousRun {
                 })
         };
 
-        let evidence = DiskEvidence {
+        let evidence = StartupDiskState {
             key: data_dir.key().public(),
             volume: data_dir.volume_id(),
             epoch_records: activated_records(chain, chain.head().height(), &log_records)?,
             log_records,
-            log_holes,
+            unreadable_log_positions: log_holes,
             highest_block_ever_held: chain.logged_height(),
             stored_amnesia: stored_amnesia.unwrap_or_default(),
         };
@@ -112,9 +112,9 @@ impl PreviousRun {
 }
 
 /// Reads what the consensus log is known to have lost. Returns `None` if that file is damaged.
-fn read_amnesia(data_dir: &DataDir) -> Result<Option<Amnesia>, DataDirError> {
+fn read_amnesia(data_dir: &DataDir) -> Result<Option<KnownLogLosses>, DataDirError> {
     match data_dir.record(AMNESIA_RECORD) {
-        Ok(None) => Ok(Some(Amnesia::default())),
+        Ok(None) => Ok(Some(KnownLogLosses::default())),
         Ok(Some(bytes)) => Ok(borsh::from_slice(&bytes).ok()),
         Err(DataDirError::Damaged { .. }) => Ok(None),
         Err(error) => Err(error),
@@ -234,8 +234,11 @@ fn validators_of_height(
 }
 
 /// Durably stores what the consensus log has lost, or removes the file if nothing is lost any more.
-pub(super) fn persist_amnesia(data_dir: &DataDir, amnesia: Amnesia) -> Result<(), DataDirError> {
-    if amnesia == Amnesia::default() {
+pub(super) fn persist_amnesia(
+    data_dir: &DataDir,
+    amnesia: KnownLogLosses,
+) -> Result<(), DataDirError> {
+    if amnesia == KnownLogLosses::default() {
         tracing::info!(
             "no validator holds a vote of this node that its log lacks; it is fit to vote again"
         );

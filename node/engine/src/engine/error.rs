@@ -4,12 +4,12 @@ use std::io;
 
 use alloy_primitives::B256;
 use axolotl_chain::{StateUnavailable, StorageError};
-use axolotl_common::{Epoch, Hash, Height, recovery::Conflict};
+use axolotl_common::{Epoch, Hash, Height, recovery::RecordBaseConflict};
 use axolotl_consensus::{DecodeError, FatalError};
 use axolotl_ledger::{BlockError, ExecutionError, InvalidBlock, StateError, UnknownFork};
 use axolotl_storage::{data_dir::DataDirError, record_log::LogError};
 
-use super::promises::PromiseError;
+use super::promises::PromiseStoreError;
 
 /// Why the engine ended.
 #[derive(Debug, thiserror::Error)]
@@ -28,7 +28,7 @@ pub enum EngineError {
     NoState(StateUnavailable),
     /// The promises to registries cannot be read or written.
     #[error(transparent)]
-    Promises(#[from] PromiseError),
+    Promises(#[from] PromiseStoreError),
     /// A small file in the data directory cannot be read or written.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
@@ -100,7 +100,7 @@ pub enum EngineError {
 pub enum ChainConflict {
     /// This node's blocks contradict an epoch record.
     #[error(transparent)]
-    BlocksContradictRecord(#[from] Conflict),
+    BlocksContradictRecord(#[from] RecordBaseConflict),
     /// The same validators have also finalised another block at one of this node's heights.
     #[error(
         "the registry or its archive holds a certificate for block {block} at height {height}, where this node has another: the chain has forked"

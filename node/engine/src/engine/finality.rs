@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use axolotl_common::registry_api::Finality;
+use axolotl_common::registry_api::FinalityLatency;
 use parking_lot::{Mutex, MutexGuard};
 
 /// Blocks that were committed longer ago than this do not count.
@@ -34,7 +34,7 @@ impl FinalityTimes {
     }
 
     /// Returns the median and the 99th percentile, or `None` if the last minute had no block.
-    pub fn summary(&self, now: Instant) -> Option<Finality> {
+    pub fn summary(&self, now: Instant) -> Option<FinalityLatency> {
         let mut durations: Vec<Duration> = {
             let mut samples = self.samples();
             samples
@@ -48,7 +48,7 @@ impl FinalityTimes {
             let duration = durations[(last_index * percent).div_ceil(100)];
             u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
         };
-        Some(Finality {
+        Some(FinalityLatency {
             p50_ms: percentile_ms(50),
             p99_ms: percentile_ms(99),
         })

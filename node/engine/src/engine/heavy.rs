@@ -34,7 +34,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// All that another node needs in order to build the leader's heavy block at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct HeavyBlock {
+pub(super) struct HeavyBlockAnnouncement {
     pub(super) height: Height,
     pub(super) timestamp: u64,
     pub(super) transaction_hash: B256,
@@ -42,14 +42,14 @@ pub(super) struct HeavyBlock {
 
 /// A validator's message about heavy transactions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum HeavyNotice {
+pub(super) enum HeavyTransactionNotice {
     /// The author has started to build this block.
-    Block(HeavyBlock),
+    Block(HeavyBlockAnnouncement),
     /// The hashes of the transactions that the author has most recently set aside.
     SetAside(BTreeSet<B256>),
 }
 
-impl HeavyNotice {
+impl HeavyTransactionNotice {
     /// Encodes the notice as its tag, a random salt, and its body.
     pub(super) fn encode(&self) -> Vec<u8> {
         let (tag, body) = match self {
@@ -74,7 +74,7 @@ impl HeavyNotice {
             TAG_BLOCK => {
                 let (height, rest) = body.split_first_chunk()?;
                 let (timestamp, hash) = rest.split_first_chunk()?;
-                Some(Self::Block(HeavyBlock {
+                Some(Self::Block(HeavyBlockAnnouncement {
                     height: Height(u64::from_le_bytes(*height)),
                     timestamp: u64::from_le_bytes(*timestamp),
                     transaction_hash: hash.try_into().ok()?,
@@ -94,17 +94,17 @@ impl HeavyNotice {
 
 /// The latest notices of each validator.
 #[derive(Debug, Default)]
-pub(super) struct HeavyNotices {
+pub(super) struct HeavyTransactionNotices {
     /// The announced blocks, which are kept until this node reaches their height. An announcement
     /// arrives early if the leader commits the parent block before this node does.
-    announced_blocks: BTreeMap<PublicKey, HeavyBlock>,
+    announced_blocks: BTreeMap<PublicKey, HeavyBlockAnnouncement>,
     set_aside_by_validator: BTreeMap<PublicKey, BTreeSet<B256>>,
     /// When this node's own notice was last due, and how many transactions it had set aside by
     /// then.
     last_own_notice: (Now, u64),
 }
 
-impl HeavyNotices {
+impl HeavyTransactionNotices {
     /// Stores a validator's notice, and ignores one from any other node.
     ///
     /// Sets a transaction aside once f + 1 validators have done so, because at least one of them is
@@ -112,7 +112,7 @@ impl HeavyNotices {
     pub(super) fn receive(
         &mut self,
         from: PublicKey,
-        notice: HeavyNotice,
+        notice: HeavyTransactionNotice,
         validators: &ValidatorSet,
         txpool: &TxPool,
     ) {
@@ -121,12 +121,12 @@ impl HeavyNotices {
         }
 
         match notice {
-            HeavyNotice::Block(block) => {
+            HeavyTransactionNotice::Block(block) => {
                 self.announced_blocks
                     .retain(|author, _| validators.contains(author));
                 self.announced_blocks.insert(from, block);
             }
-            HeavyNotice::SetAside(hashes) => {
+            HeavyTransactionNotice::SetAside(hashes) => {
                 // Forget the notices of former validators. Also forget the sender's previous one,
                 // or the sender would be counted twice.
                 self.set_aside_by_validator
@@ -151,7 +151,11 @@ impl HeavyNotices {
     }
 
     /// Removes and returns the block that `leader` has announced, if it is for `height`.
-    pub(super) fn take_block(&mut self, leader: &PublicKey, height: Height) -> Option<HeavyBlock> {
+    pub(super) fn take_block(
+        &mut self,
+        leader: &PublicKey,
+        height: Height,
+    ) -> Option<HeavyBlockAnnouncement> {
         let announced = self.announced_blocks.get(leader)?;
         if announced.height != height {
             return None;
@@ -161,7 +165,11 @@ impl HeavyNotices {
 
     /// Returns the notice of the transactions that this node has set aside, if there are new ones
     /// or it is time to repeat them. The notice then counts as sent.
-    pub(super) fn own_notice_if_due(&mut self, now: Now, txpool: &TxPool) -> Option<HeavyNotice> {
+    pub(super) fn own_notice_if_due(
+        &mut self,
+        now: Now,
+        txpool: &TxPool,
+    ) -> Option<HeavyTransactionNotice> {
         let set_aside_count = txpool.counters().set_aside.get();
         let (last_sent_at, count_when_sent) = self.last_own_notice;
         if set_aside_count == count_when_sent && now < last_sent_at + REPEAT_INTERVAL {
@@ -170,6 +178,6 @@ impl HeavyNotices {
         self.last_own_notice = (now, set_aside_count);
 
         let hashes = BTreeSet::from_iter(txpool.last_set_aside(MAX_SET_ASIDE_HASHES));
-        (!hashes.is_empty()).then_some(HeavyNotice::SetAside(hashes))
+        (!hashes.is_empty()).then_some(HeavyTransactionNotice::SetAside(hashes))
     }
 }

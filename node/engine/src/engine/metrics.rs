@@ -22,9 +22,9 @@ struct JobLabel {
 pub struct EngineMetrics {
     job_durations: Family<JobLabel, Histogram, fn() -> Histogram>,
     execution_durations: Histogram,
-    root_durations: Histogram,
-    publish_durations: Histogram,
-    extra_rounds: Counter,
+    state_root_durations: Histogram,
+    block_publish_durations: Histogram,
+    rounds_beyond_first: Counter,
     proposals_ahead_of_clock: Counter,
     finality: FinalityTimes,
     commits: CommitMeter,
@@ -40,9 +40,9 @@ impl Default for EngineMetrics {
         Self {
             job_durations: Family::new_with_constructor(duration_histogram),
             execution_durations: duration_histogram(),
-            root_durations: duration_histogram(),
-            publish_durations: duration_histogram(),
-            extra_rounds: Counter::default(),
+            state_root_durations: duration_histogram(),
+            block_publish_durations: duration_histogram(),
+            rounds_beyond_first: Counter::default(),
             proposals_ahead_of_clock: Counter::default(),
             finality: FinalityTimes::default(),
             commits: CommitMeter::default(),
@@ -75,12 +75,12 @@ impl EngineMetrics {
 
     /// Records how long the roots of a block that this node built took to compute.
     pub(super) fn record_roots(&self, duration: Duration) {
-        self.root_durations.observe(duration.as_secs_f64());
+        self.state_root_durations.observe(duration.as_secs_f64());
     }
 
     /// Records how long it took to sync blocks to disk and make them visible.
     pub(super) fn record_publication(&self, duration: Duration) {
-        self.publish_durations.observe(duration.as_secs_f64());
+        self.block_publish_durations.observe(duration.as_secs_f64());
     }
 
     /// Records the commit of a block that this process started to build or execute at
@@ -103,7 +103,7 @@ impl EngineMetrics {
 
     /// Counts the rounds that a decided block needed beyond the first, which is round 0.
     pub(super) fn record_deciding_round(&self, round: u32) {
-        self.extra_rounds.inc_by(round.into());
+        self.rounds_beyond_first.inc_by(round.into());
     }
 
     /// Counts a proposal whose timestamp was too far ahead of this node's clock.
@@ -129,19 +129,19 @@ impl EngineMetrics {
             "axolotl_chain_roots_seconds",
             &[],
             "Duration of computing the roots of a block built by this node",
-            self.root_durations.clone(),
+            self.state_root_durations.clone(),
         );
         catalog.histogram(
             "axolotl_chain_sync_to_disk_seconds",
             &[],
             "Duration of syncing decided blocks to disk and making them visible",
-            self.publish_durations.clone(),
+            self.block_publish_durations.clone(),
         );
         catalog.counter(
             "axolotl_consensus_late_rounds_total",
             &[],
             "Extra rounds needed to decide blocks",
-            self.extra_rounds.clone(),
+            self.rounds_beyond_first.clone(),
         );
         catalog.counter(
             "axolotl_consensus_future_proposals_total",

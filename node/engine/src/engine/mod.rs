@@ -51,18 +51,18 @@ use std::{
 
 use alloy_primitives::Bytes;
 use axolotl_chain::{Chain, StateSyncDownload};
-use axolotl_common::Mandate;
+use axolotl_common::AuthorityMandate;
 use axolotl_common::{
-    Approval, Epoch, Evidence, FrontierProofs, Hash, Height, KeyPair, PublicKey, Round,
+    Approval, Epoch, EquivocationEvidence, FrontierProofs, Hash, Height, KeyPair, PublicKey, Round,
     SignedRecord, VolumeId,
     membership::MAX_MEMBERS,
-    recovery::{RegistryStart, SealNote},
-    registry_api::{Directive, ProposalFaultReport},
+    recovery::{RegistryStart, SignedSealNote},
+    registry_api::{BlockProposalFaultReport, Directive},
 };
 use axolotl_consensus::{
-    AmnesiaAnswer, HeightStart, ProposalFault,
-    agent::{DirectiveAnswer, DirectiveError, ResendSubject, Unfitness},
-    seats::SeatFault,
+    AmnesiaAnswer, BlockProposalFault, HeightStart,
+    agent::{DirectiveAnswer, DirectiveError, DirectiveResendKind, Unfitness},
+    seats::SeatChangeObjection,
 };
 use axolotl_network::{MessageToken, Network, SyncBlock, limits::MAX_QUEUED_CONSENSUS_BYTES};
 use axolotl_storage::{ConsensusLog, DataDir};
@@ -74,15 +74,15 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 pub use self::commits::CommitMeter;
-pub use self::disk::{PreviousRun, repair_from_log};
+pub use self::disk::{PreviousRunState, repair_from_log};
 pub use self::error::{ChainConflict, EngineError, ExecutionRefusal};
 pub use self::finality::FinalityTimes;
 pub use self::metrics::EngineMetrics;
-pub use self::status_facts::{SharedStatusFacts, StatusFacts, VoteArrival, VoteArrivals};
+pub use self::status_facts::{PeerStatusData, SharedPeerStatusData, VoteArrival, VoteArrivals};
 pub(crate) use self::worker::{base_fee_above, sender_state};
 use self::{
-    runner::Runner,
-    worker::{JOB_QUEUE_CAPACITY, Job, Worker},
+    runner::EngineRunner,
+    worker::{BlockWorker, JOB_QUEUE_CAPACITY, WorkerJob},
 };
 use crate::{
     inbox_budget::{InboxBudget, InboxReservation},
@@ -118,26 +118,26 @@ pub const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A registry's request to be obeyed: the fields of a [`Directive::Meet`], and a reply channel.
 struct RegistryIntroduction {
-    starts: Vec<RegistryStart>,
+    registry_start_history: Vec<RegistryStart>,
     take_over: bool,
     reply: oneshot::Sender<DirectiveAnswer>,
 }
 
 /// A message in the runner's inbox.
-enum Inbound {
+enum RunnerMessage {
     /// A consensus message from a peer, not yet authenticated.
     Message {
         from: PublicKey,
         bytes: Bytes,
         token: MessageToken,
         /// Counts the bytes against the inbox's budget until the message is dropped.
-        _charge: InboxReservation,
+        _inbox_reservation: InboxReservation,
     },
     /// What a peer's status reports about this node: the highest vote by this node that the peer
     /// holds, and this node's signed note that it has sealed an epoch.
     HighestVote {
         answer: Box<AmnesiaAnswer>,
-        seal: Option<SealNote>,
+        seal: Option<SignedSealNote>,
     },
     /// The registry's proofs of the frontier, not yet verified.
     FrontierProofs(FrontierProofs),
@@ -159,7 +159,7 @@ enum Inbound {
         bytes: Bytes,
         token: MessageToken,
         /// Counts the bytes against the inbox's budget until the message is dropped.
-        _charge: InboxReservation,
+        _inbox_reservation: InboxReservation,
     },
     /// A peer has connected, and may lack the pending epoch record or the one in force.
     PeerConnected(PublicKey),
@@ -174,7 +174,7 @@ enum Inbound {
     PrepareToStop {
         /// The runner drops this sender once the node is not the leader, or cannot name a
         /// successor.
-        handover_done: oneshot::Sender<()>,
+        leadership_handed_over: oneshot::Sender<()>,
     },
 }
 
@@ -212,15 +212,15 @@ pub struct EngineStatus {
     /// [`MAX_MEMBERS`] keys.
     pub equivocators: BTreeSet<PublicKey>,
     /// The first evidence against each validator that has equivocated. The authority has no entry.
-    pub evidence: BTreeMap<PublicKey, Evidence>,
+    pub equivocation_evidence: BTreeMap<PublicKey, EquivocationEvidence>,
     /// The proposals that this process could not vote for, by proposer. Holds at most
     /// [`MAX_MEMBERS`] keys.
-    pub proposal_faults: BTreeMap<PublicKey, ProposalFaults>,
+    pub block_proposal_faults: BTreeMap<PublicKey, BlockProposalFaultCounts>,
     /// The number of rounds that this process saw end without a decision, by proposer. Holds at
     /// most [`MAX_MEMBERS`] keys.
     pub missed_rounds: BTreeMap<PublicKey, u64>,
     /// The length to which slow executions have extended the timeouts of this height, or zero.
-    pub extended_timeout: Duration,
+    pub timeout_after_slow_execution: Duration,
     /// Since when there has been work that no block has included.
     pub work_pending_since: Option<Instant>,
     /// When this process last saw votes decide a block.
@@ -235,30 +235,30 @@ pub struct PendingRecordStatus {
     /// The record.
     pub signed: Arc<SignedRecord>,
     /// Why this node would not yet vote for a block with the record.
-    pub seat_fault: Option<SeatFault>,
+    pub seat_fault: Option<SeatChangeObjection>,
 }
 
 /// Counts the proposals of one validator that this process could not vote for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ProposalFaults {
+pub struct BlockProposalFaultCounts {
     /// Blocks that were not valid.
-    pub invalid: u64,
+    pub invalid_blocks: u64,
     /// Blocks whose execution did not end within their round.
     pub not_in_time: u64,
     /// Signed blocks whose contents did not arrive within their round.
-    pub withheld: u64,
+    pub withheld_blocks: u64,
 }
 
 impl EngineStatus {
     /// Returns the proposal faults in the form that the node's status and heartbeat report.
-    pub fn fault_reports(&self) -> Vec<ProposalFaultReport> {
-        self.proposal_faults
+    pub fn fault_reports(&self) -> Vec<BlockProposalFaultReport> {
+        self.block_proposal_faults
             .iter()
-            .map(|(validator, faults)| ProposalFaultReport {
+            .map(|(validator, faults)| BlockProposalFaultReport {
                 validator: *validator,
-                invalid: faults.invalid,
+                invalid_blocks: faults.invalid_blocks,
                 not_in_time: faults.not_in_time,
-                withheld: faults.withheld,
+                withheld_blocks: faults.withheld_blocks,
             })
             .collect()
     }
@@ -270,18 +270,18 @@ impl EngineStatus {
         }
     }
 
-    fn count_proposal_fault(&mut self, proposer: PublicKey, fault: ProposalFault) {
-        if self.proposal_faults.len() >= MAX_MEMBERS
-            && !self.proposal_faults.contains_key(&proposer)
+    fn count_proposal_fault(&mut self, proposer: PublicKey, fault: BlockProposalFault) {
+        if self.block_proposal_faults.len() >= MAX_MEMBERS
+            && !self.block_proposal_faults.contains_key(&proposer)
         {
             return;
         }
 
-        let faults = self.proposal_faults.entry(proposer).or_default();
+        let faults = self.block_proposal_faults.entry(proposer).or_default();
         match fault {
-            ProposalFault::Invalid => faults.invalid += 1,
-            ProposalFault::NotInTime => faults.not_in_time += 1,
-            ProposalFault::Withheld => faults.withheld += 1,
+            BlockProposalFault::Invalid => faults.invalid_blocks += 1,
+            BlockProposalFault::NotInTime => faults.not_in_time += 1,
+            BlockProposalFault::Withheld => faults.withheld_blocks += 1,
         }
     }
 }
@@ -297,7 +297,7 @@ pub struct EngineParts {
     /// The consensus log.
     pub log: ConsensusLog,
     /// What the previous run of this node left on disk.
-    pub previous_run: PreviousRun,
+    pub previous_run: PreviousRunState,
     /// The ID of this node's data directory.
     pub volume: VolumeId,
     /// The network.
@@ -305,11 +305,11 @@ pub struct EngineParts {
     /// How often the data directory has been started.
     pub incarnation: u64,
     /// The data that the network reports to peers, which the engine keeps up to date.
-    pub status_facts: SharedStatusFacts,
+    pub status_facts: SharedPeerStatusData,
     /// The data directory, which stores the promises made in a recovery.
     pub data_dir: Arc<DataDir>,
     /// The authority whose directives the node has obeyed.
-    pub mandate: watch::Receiver<Mandate>,
+    pub mandate: watch::Receiver<AuthorityMandate>,
     /// The metrics, which the caller registers.
     pub metrics: EngineMetrics,
 }
@@ -317,12 +317,12 @@ pub struct EngineParts {
 /// A cloneable handle to the running engine.
 #[derive(Clone)]
 pub struct Engine {
-    inbox: mpsc::Sender<Inbound>,
-    introductions: mpsc::Sender<RegistryIntroduction>,
+    inbox: mpsc::Sender<RunnerMessage>,
+    registry_introductions: mpsc::Sender<RegistryIntroduction>,
     inbox_budget: InboxBudget,
-    jobs: mpsc::Sender<Job>,
+    worker_jobs: mpsc::Sender<WorkerJob>,
     chain: Chain,
-    status_facts: SharedStatusFacts,
+    status_facts: SharedPeerStatusData,
     status: watch::Receiver<EngineStatus>,
     height_seen_ahead: watch::Receiver<Height>,
     /// The runtime of the runner's thread, once that thread has started.
@@ -349,7 +349,7 @@ impl Engine {
 
         let chain = parts.chain.clone();
         let status_facts = Arc::clone(&parts.status_facts);
-        let worker = Worker::new(
+        let worker = BlockWorker::new(
             parts.chain.clone(),
             parts.txpool.clone(),
             parts.key.public(),
@@ -358,7 +358,7 @@ impl Engine {
         .with_metrics(parts.metrics.clone());
 
         let previous_run = parts.previous_run.clone();
-        let (runner, status) = Runner::new(parts, job_sender.clone())?;
+        let (runner, status) = EngineRunner::new(parts, job_sender.clone())?;
         let height_seen_ahead = runner.height_seen_ahead.subscribe();
 
         spawn_thread("worker", move || worker.run(jobs))?;
@@ -392,9 +392,9 @@ impl Engine {
 
         let engine = Self {
             inbox: inbox_sender,
-            introductions: introduction_sender,
+            registry_introductions: introduction_sender,
             inbox_budget: InboxBudget::new(MAX_INBOX_BYTES),
-            jobs: job_sender,
+            worker_jobs: job_sender,
             chain,
             status_facts,
             status,
@@ -435,11 +435,11 @@ impl Engine {
         let Some((permit, charge)) = self.reserve_inbox_room(&bytes) else {
             return Err(Box::new(token));
         };
-        permit.send(Inbound::Message {
+        permit.send(RunnerMessage::Message {
             from,
             bytes,
             token,
-            _charge: charge,
+            _inbox_reservation: charge,
         });
         Ok(())
     }
@@ -448,7 +448,7 @@ impl Engine {
     fn reserve_inbox_room(
         &self,
         bytes: &[u8],
-    ) -> Option<(mpsc::Permit<'_, Inbound>, InboxReservation)> {
+    ) -> Option<(mpsc::Permit<'_, RunnerMessage>, InboxReservation)> {
         let permit = self.inbox.try_reserve().ok();
         let charge = self.inbox_budget.reserve(bytes.len());
         permit.zip(charge)
@@ -456,7 +456,7 @@ impl Engine {
 
     /// Queues a peer's report of this node's highest vote and seal, if the report can matter to the
     /// runner. A full inbox drops the report, which is harmless because peers repeat their status.
-    pub fn deliver_highest_vote(&self, answer: AmnesiaAnswer, seal: Option<SealNote>) {
+    pub fn deliver_highest_vote(&self, answer: AmnesiaAnswer, seal: Option<SignedSealNote>) {
         let is_relevant = {
             let status = self.status.borrow();
             let may_reveal_lost_vote = status.is_validator && answer.highest_vote.is_some();
@@ -466,7 +466,7 @@ impl Engine {
         };
 
         if is_relevant {
-            let report = Inbound::HighestVote {
+            let report = RunnerMessage::HighestVote {
                 answer: Box::new(answer),
                 seal,
             };
@@ -478,7 +478,7 @@ impl Engine {
     /// copy. A full inbox drops the proofs, but the answer to every heartbeat repeats them.
     pub fn deliver_frontier_proofs(&self, proofs: FrontierProofs) {
         if !proofs.is_empty() {
-            drop(self.inbox.try_send(Inbound::FrontierProofs(proofs)));
+            drop(self.inbox.try_send(RunnerMessage::FrontierProofs(proofs)));
         }
     }
 
@@ -486,7 +486,7 @@ impl Engine {
     /// copy.
     pub fn release_hold(&self) {
         if self.status.borrow().is_held_as_old_copy {
-            drop(self.inbox.try_send(Inbound::HoldReleased));
+            drop(self.inbox.try_send(RunnerMessage::HoldReleased));
         }
     }
 
@@ -498,9 +498,9 @@ impl Engine {
             _ => false,
         };
         let (timeout, resend_subject) = if is_planned_record {
-            (RECORD_TIMEOUT, ResendSubject::Record)
+            (RECORD_TIMEOUT, DirectiveResendKind::Record)
         } else {
-            (DIRECTIVE_TIMEOUT, ResendSubject::Directive)
+            (DIRECTIVE_TIMEOUT, DirectiveResendKind::Directive)
         };
         let failure = |error: DirectiveError| DirectiveAnswer {
             outcome: Err(error),
@@ -509,16 +509,19 @@ impl Engine {
 
         let (reply, answer) = oneshot::channel();
         let is_queued = match directive {
-            Directive::Meet { starts, take_over } => {
+            Directive::Meet {
+                registry_start_history: starts,
+                take_over,
+            } => {
                 let introduction = RegistryIntroduction {
-                    starts,
+                    registry_start_history: starts,
                     take_over,
                     reply,
                 };
-                self.introductions.try_send(introduction).is_ok()
+                self.registry_introductions.try_send(introduction).is_ok()
             }
             directive => {
-                let inbound = Inbound::Directive {
+                let inbound = RunnerMessage::Directive {
                     directive: Box::new(directive),
                     reply,
                 };
@@ -540,7 +543,7 @@ impl Engine {
     /// is not final.
     pub async fn locked_block(&self, block: Hash) -> Option<Bytes> {
         let (reply, answer) = oneshot::channel();
-        let request = Inbound::LockedBlockRequest { block, reply };
+        let request = RunnerMessage::LockedBlockRequest { block, reply };
         self.inbox.try_send(request).ok()?;
         answer.await.ok()?
     }
@@ -558,11 +561,11 @@ impl Engine {
         let Some((permit, charge)) = self.reserve_inbox_room(&bytes) else {
             return Err(Box::new(token));
         };
-        permit.send(Inbound::RecordGossiped {
+        permit.send(RunnerMessage::RecordGossiped {
             from,
             bytes,
             token,
-            _charge: charge,
+            _inbox_reservation: charge,
         });
         Ok(())
     }
@@ -592,7 +595,7 @@ impl Engine {
             return true;
         }
 
-        let inbound = Inbound::Approvals {
+        let inbound = RunnerMessage::Approvals {
             record_hash,
             approvals,
         };
@@ -604,7 +607,9 @@ impl Engine {
     /// [`HANDOVER_TIMEOUT`] at the latest.
     pub async fn hand_over(&self) {
         let (handover_done, handover) = oneshot::channel();
-        let request = Inbound::PrepareToStop { handover_done };
+        let request = RunnerMessage::PrepareToStop {
+            leadership_handed_over: handover_done,
+        };
         if self.inbox.try_send(request).is_err() {
             return;
         }
@@ -622,14 +627,14 @@ impl Engine {
     pub fn peer_connected(&self, peer: PublicKey) {
         let has_pending_record = self.status.borrow().newest_pending_epoch.is_some();
         if has_pending_record || self.chain.recovery().newest_record().is_some() {
-            drop(self.inbox.try_send(Inbound::PeerConnected(peer)));
+            drop(self.inbox.try_send(RunnerMessage::PeerConnected(peer)));
         }
     }
 
     /// Reports that the last connection to a peer has closed. If the inbox is full, consensus
     /// detects the peer's failure by its timeouts instead.
     pub fn peer_disconnected(&self, peer: PublicKey) {
-        drop(self.inbox.try_send(Inbound::PeerDisconnected(peer)));
+        drop(self.inbox.try_send(RunnerMessage::PeerDisconnected(peer)));
     }
 
     /// Verifies, executes and stores blocks from sync, and returns the new height of the head.
@@ -644,8 +649,8 @@ impl Engine {
             why: ApplyFault::Stopped,
         };
 
-        self.jobs
-            .blocking_send(Job::ApplyBlocks { blocks, reply })
+        self.worker_jobs
+            .blocking_send(WorkerJob::ApplyBlocks { blocks, reply })
             .map_err(|_| stopped())?;
         answer.blocking_recv().map_err(|_| stopped())?
     }
@@ -658,8 +663,11 @@ impl Engine {
     pub fn adopt_state(&self, copy: StateSyncDownload) -> Option<Height> {
         let (reply, answer) = oneshot::channel();
         let copy = Box::new(copy);
-        self.jobs
-            .blocking_send(Job::AdoptState { copy, reply })
+        self.worker_jobs
+            .blocking_send(WorkerJob::AdoptState {
+                download: copy,
+                reply,
+            })
             .ok()?;
         answer.blocking_recv().ok()?
     }
@@ -669,13 +677,13 @@ impl Engine {
     /// code.
     pub fn build_state(&self, genesis_path: PathBuf) {
         let (reply, answer) = oneshot::channel();
-        let job = Job::BuildState {
+        let job = WorkerJob::BuildState {
             genesis_path,
             reply,
         };
 
         // The worker does not answer if the engine is shutting down.
-        if self.jobs.blocking_send(job).is_ok() && answer.blocking_recv().is_err() {
+        if self.worker_jobs.blocking_send(job).is_ok() && answer.blocking_recv().is_err() {
             tracing::debug!("the engine has stopped");
         }
     }
@@ -723,7 +731,7 @@ fn next_height_start(chain: &Chain) -> HeightStart {
 
     // The base fee is fixed if its upper bound equals its floor.
     let is_fee_fixed = params.clamp_base_fee(u64::MAX) == params.base_fee_floor;
-    let limits = axolotl_consensus::HeightLimits {
+    let limits = axolotl_consensus::ConsensusParams {
         min_block_interval_ms: params.min_block_interval_ms,
         empty_block_interval_ms: params.empty_block_interval_ms,
         max_block_bytes: axolotl_ledger::params::max_encoded_bytes(params.max_block_bytes),
@@ -734,9 +742,9 @@ fn next_height_start(chain: &Chain) -> HeightStart {
         limits: Some(limits),
         height: head.height().next(),
         validators: Arc::clone(&head.validators),
-        last_builder: head.last_builder,
-        successor: axolotl_ledger::block::successor_of(&head.header),
+        parent_builder: head.last_builder,
+        named_next_leader: axolotl_ledger::block::successor_of(&head.header),
         previous_validators: head.previous_validators.clone(),
-        last_certificate: head.certificate.clone(),
+        parent_certificate: head.certificate.clone(),
     }
 }

@@ -17,7 +17,7 @@ use axolotl_common::{Height, PublicKey};
 use axolotl_ledger::{Block, peek_header};
 use bytes::Bytes;
 
-use super::worker::{Job, JobControl};
+use super::worker::{JobControl, WorkerJob};
 
 /// The first byte of a preview's message, which the encoded block follows. Earlier releases ignore
 /// this tag, as a message of a newer one.
@@ -95,14 +95,14 @@ impl PreviewScheduler {
 
     /// Cancels the running preview, unless `job` checks or commits a block with the same body. Any
     /// other job would wait behind the preview without using its result.
-    pub(super) fn yield_to(&mut self, job: &Job) {
+    pub(super) fn yield_to(&mut self, job: &WorkerJob) {
         let job_body = match job {
-            Job::Preview { .. } => return,
-            Job::Check { height, bytes, .. } => {
+            WorkerJob::Preview { .. } => return,
+            WorkerJob::Check { height, bytes, .. } => {
                 self.highest_height_executed = self.highest_height_executed.max(*height);
                 body_of(bytes)
             }
-            Job::Commit { bytes, .. } => body_of(bytes),
+            WorkerJob::Commit { bytes, .. } => body_of(bytes),
             _ => None,
         };
 

@@ -1,7 +1,7 @@
 //! Stores this node's promises: which registry it obeys, and the ballot below which it refuses to
 //! take part in a recovery. A promise is durable before the node answers the registry.
 
-use axolotl_common::{legacy, recovery::Promises};
+use axolotl_common::{legacy, recovery::RegistryPromises};
 use axolotl_storage::{DataDir, data_dir::DataDirError};
 
 /// Name of the file in the data directory that holds the promises.
@@ -9,7 +9,7 @@ const PROMISES_RECORD: &str = "promises";
 
 /// Why the promises cannot be read or written. This ends the process.
 #[derive(Debug, thiserror::Error)]
-pub enum PromiseError {
+pub enum PromiseStoreError {
     /// The data directory failed.
     #[error("cannot persist this node's promises: {0}")]
     DataDir(#[from] DataDirError),
@@ -21,7 +21,7 @@ pub enum PromiseError {
 /// The promises that the data directory holds, with a copy in memory.
 #[derive(Debug)]
 pub(super) struct PromiseStore {
-    promises: Promises,
+    promises: RegistryPromises,
 }
 
 impl PromiseStore {
@@ -29,16 +29,16 @@ impl PromiseStore {
     ///
     /// # Errors
     /// If the file cannot be read. Treating it as empty could make the node break a promise.
-    pub(super) fn open(data_dir: &DataDir) -> Result<Self, PromiseError> {
+    pub(super) fn open(data_dir: &DataDir) -> Result<Self, PromiseStoreError> {
         let promises = match data_dir.record(PROMISES_RECORD)? {
             Some(bytes) => legacy::decode_promises(&bytes)?,
-            None => Promises::default(),
+            None => RegistryPromises::default(),
         };
         Ok(Self { promises })
     }
 
     /// Returns the promises.
-    pub(super) fn get(&self) -> Promises {
+    pub(super) fn get(&self) -> RegistryPromises {
         self.promises
     }
 
@@ -49,8 +49,8 @@ impl PromiseStore {
     pub(super) fn persist(
         &mut self,
         data_dir: &DataDir,
-        promises: Promises,
-    ) -> Result<(), PromiseError> {
+        promises: RegistryPromises,
+    ) -> Result<(), PromiseStoreError> {
         let bytes = borsh::to_vec(&promises).expect("writing to a Vec does not fail");
         data_dir.write_record(PROMISES_RECORD, &bytes)?;
         // Note that the file exists, so that a later start can detect its loss.
@@ -69,7 +69,7 @@ mod tests {
 
     fn start(counter: u64, id: u8) -> RegistryStart {
         RegistryStart {
-            counter,
+            start_number: counter,
             id: StartId([id; 16]),
         }
     }
@@ -79,11 +79,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let start = start(1, 1);
         let attempt = 4;
-        let met = Promises::default()
+        let met = RegistryPromises::default()
             .accept_registry(&[start], false)
             .unwrap();
         let promised = met.promise(&Ballot { start, attempt }).unwrap();
-        let mut before = Promises::default();
+        let mut before = RegistryPromises::default();
         for next in [met, promised] {
             let data = DataDir::open(dir.path()).unwrap();
             let mut kept = PromiseStore::open(&data).unwrap();

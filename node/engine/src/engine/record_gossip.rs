@@ -13,15 +13,15 @@ use axolotl_network::limits::MAX_RECORD_BYTES;
 const NEWER_RELEASE_REQUEST_TYPES: std::ops::RangeInclusive<u8> = PARAMS_REQUEST_TYPE + 1..=0xaf;
 
 #[derive(Clone, Debug, PartialEq, Eq, borsh::BorshSerialize, borsh::BorshDeserialize)]
-struct RecordMessage {
-    copy: u64,
+struct GossipedRecordMessage {
+    copy_number: u64,
     request: Vec<u8>,
 }
 
 /// Encodes a gossip message.
 pub fn encode_message(copy: u64, record: &SignedRecord) -> Vec<u8> {
-    let message = RecordMessage {
-        copy,
+    let message = GossipedRecordMessage {
+        copy_number: copy,
         request: encode_record(record).to_vec(),
     };
     borsh::to_vec(&message).expect("writing to a Vec does not fail")
@@ -30,7 +30,7 @@ pub fn encode_message(copy: u64, record: &SignedRecord) -> Vec<u8> {
 /// Returns the record in a gossip message, or `None` if the bytes hold no record that this release
 /// can decode.
 pub fn decode_message(bytes: &[u8]) -> Option<SignedRecord> {
-    let message: RecordMessage = borsh::from_slice(bytes).ok()?;
+    let message: GossipedRecordMessage = borsh::from_slice(bytes).ok()?;
     if message.request.len() > MAX_RECORD_BYTES {
         return None;
     }
@@ -40,7 +40,7 @@ pub fn decode_message(bytes: &[u8]) -> Option<SignedRecord> {
 /// Returns whether a gossip message carries a record of a newer release. The sender of such a
 /// message is not at fault, although this release cannot decode the record.
 pub fn is_of_newer_release(bytes: &[u8]) -> bool {
-    let message: Option<RecordMessage> = borsh::from_slice(bytes).ok();
+    let message: Option<GossipedRecordMessage> = borsh::from_slice(bytes).ok();
     let request_type = message.and_then(|message| message.request.first().copied());
     request_type.is_some_and(|request_type| NEWER_RELEASE_REQUEST_TYPES.contains(&request_type))
 }
@@ -66,7 +66,11 @@ mod tests {
         assert_eq!(decode_message(&[]), None);
         let with = |request: &[u8]| {
             let request = request.to_vec();
-            borsh::to_vec(&RecordMessage { copy: 1, request }).unwrap()
+            borsh::to_vec(&GossipedRecordMessage {
+                copy_number: 1,
+                request,
+            })
+            .unwrap()
         };
         let table: [(&[u8], bool); 5] = [
             (b"request", false),

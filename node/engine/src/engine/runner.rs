@@ -21,19 +21,19 @@ use std::{
 };
 
 use axolotl_chain::{Chain, Head};
-use axolotl_common::Mandate;
+use axolotl_common::AuthorityMandate;
 use axolotl_common::{
     CommitCertificate, Frontier, FrontierGap, FrontierProofs, Hash, Height, KeyPair, PublicKey,
     Round, membership::MAX_MEMBERS, registry_api::Directive,
 };
 use axolotl_consensus::{
-    Admission, BlockSummary, ConsensusConfig, DeferredRelays, Effect, Input, LeaderTerms, LogEntry,
-    Message, PendingFrontierProofs, RelayLimiter, SignedHeartbeat, StartupAction, TimerKind,
-    Validator,
+    BlockSummary, ConsensusConfig, DeferredRelays, Effect, Input, LeaderTerms, LogEntry, Message,
+    MessageAdmission, PendingFrontierProofs, RelayLimiter, SignedHeartbeat, StartupAction,
+    TimerKind, Validator,
     agent::{AgentConfig, AgentEvent, ReplyTicket, Unfitness},
     message::Payload,
     order_as_one_turn,
-    seats::SeatRules,
+    seats::SeatChangeRules,
 };
 use axolotl_ledger::{base_fee::lowest_reachable, params::max_encoded_bytes};
 use axolotl_network::{MessageToken, Network, SyncBlock};
@@ -47,16 +47,16 @@ use tokio_util::sync::CancellationToken;
 
 use self::agent::AgentCaller;
 use super::{
-    ChainConflict, CommitMeter, EngineError, EngineParts, EngineStatus, Inbound, PreviousRun,
-    RegistryIntroduction, SharedStatusFacts, base_fee_above,
+    ChainConflict, CommitMeter, EngineError, EngineParts, EngineStatus, PreviousRunState,
+    RegistryIntroduction, RunnerMessage, SharedPeerStatusData, base_fee_above,
     disk::persist_amnesia,
     elapsed_since,
-    heavy::{HeavyNotice, HeavyNotices},
+    heavy::{HeavyTransactionNotice, HeavyTransactionNotices},
     next_height_start,
     previews::{self, PreviewScheduler},
     promises::PromiseStore,
     timers::Timers,
-    worker::{CheckLimit, Job, JobControl, WorkerOutput},
+    worker::{CheckLimit, JobControl, WorkerJob, WorkerOutput},
 };
 
 /// A delay long enough to stand for "no timer is set".
@@ -73,7 +73,7 @@ const ROUND_TRIPS_INTERVAL: Duration = Duration::from_secs(1);
 const REGAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The state of the engine's event loop.
-pub(super) struct Runner {
+pub(super) struct EngineRunner {
     validator: Validator,
     frontier_proofs: PendingFrontierProofs,
     relay_limiter: RelayLimiter,
@@ -82,13 +82,13 @@ pub(super) struct Runner {
     network: Network,
     chain: Chain,
     txpool: TxPool,
-    jobs: mpsc::Sender<Job>,
+    worker_jobs: mpsc::Sender<WorkerJob>,
     timers: Timers,
     /// The origin of the clock that consensus uses.
     started_at: Instant,
     key: PublicKey,
     /// The value of the last [`Input::HasWork`].
-    has_work: bool,
+    has_pending_work: bool,
     /// The value of the last [`Input::HasOnlyHeavyWork`].
     has_only_heavy_work: bool,
     commit_meter: CommitMeter,
@@ -98,7 +98,7 @@ pub(super) struct Runner {
     requested_check: Option<(Hash, Arc<JobControl>)>,
     /// The control that cancels this node's own build of the leader's heavy block.
     heavy_build_control: Option<Arc<JobControl>>,
-    heavy_notices: HeavyNotices,
+    heavy_notices: HeavyTransactionNotices,
     previews: PreviewScheduler,
     /// When consensus last got the round-trip times to peers.
     round_trips_fed_at: Option<Instant>,
@@ -108,17 +108,17 @@ pub(super) struct Runner {
     /// This node's promises to registries.
     promises: PromiseStore,
     /// The generation of the authority that this node obeys.
-    mandate: watch::Receiver<Mandate>,
+    mandate: watch::Receiver<AuthorityMandate>,
     /// The agent's long tasks: at most one that is current, and any that have exceeded their time.
     agent_tasks: JoinSet<AgentEvent>,
     /// The callers that wait for an answer from the agent.
     agent_callers: BTreeMap<ReplyTicket, AgentCaller>,
     /// The number of reply tickets issued so far.
-    tickets_issued: u64,
+    reply_tickets_issued: u64,
     /// Held while this node is about to stop and is still the leader. Dropping the sender lets the
     /// shutdown continue.
-    handover_done: Option<oneshot::Sender<()>>,
-    status_facts: SharedStatusFacts,
+    leadership_handed_over: Option<oneshot::Sender<()>>,
+    status_facts: SharedPeerStatusData,
     status: watch::Sender<EngineStatus>,
     /// The highest height that other nodes were seen deciding while this node was behind.
     pub(super) height_seen_ahead: watch::Sender<Height>,
@@ -126,16 +126,16 @@ pub(super) struct Runner {
 
 /// The results of consecutive consensus messages, collected so that they share one sync of the log.
 #[derive(Default)]
-struct Turn {
+struct MessageBatchResults {
     effects: Vec<Effect>,
     /// The authors of the votes among those messages.
     voters: Vec<PublicKey>,
 }
 
-impl Runner {
+impl EngineRunner {
     pub(super) fn new(
         parts: EngineParts,
-        jobs: mpsc::Sender<Job>,
+        jobs: mpsc::Sender<WorkerJob>,
     ) -> Result<(Self, watch::Receiver<EngineStatus>), EngineError> {
         let spec = Arc::clone(parts.chain.spec());
         let timing = &spec.genesis.axolotl().timing;
@@ -152,7 +152,7 @@ impl Runner {
         };
         let agent_config = AgentConfig {
             identity,
-            seat_rules: SeatRules::from(&spec.genesis),
+            seat_rules: SeatChangeRules::from(&spec.genesis),
             planned_record_in: axolotl_ledger::read_planned,
         };
         let consensus_config = ConsensusConfig {
@@ -185,10 +185,10 @@ impl Runner {
             unfitness: parts.previous_run.volume_unfitness.clone(),
             sealed_epoch: None,
             equivocators: BTreeSet::new(),
-            evidence: BTreeMap::new(),
-            proposal_faults: BTreeMap::new(),
+            equivocation_evidence: BTreeMap::new(),
+            block_proposal_faults: BTreeMap::new(),
             missed_rounds: BTreeMap::new(),
-            extended_timeout: Duration::ZERO,
+            timeout_after_slow_execution: Duration::ZERO,
             awaits_amnesia_check: false,
             work_pending_since: None,
             last_decided_at: None,
@@ -203,17 +203,17 @@ impl Runner {
             network: parts.network,
             chain: parts.chain,
             txpool: parts.txpool,
-            jobs,
+            worker_jobs: jobs,
             timers: Timers::default(),
             started_at: Instant::now(),
             key,
-            has_work: false,
+            has_pending_work: false,
             has_only_heavy_work: false,
             commit_meter: parts.metrics.commits().clone(),
             requested_build: None,
             requested_check: None,
             heavy_build_control: None,
-            heavy_notices: HeavyNotices::default(),
+            heavy_notices: HeavyTransactionNotices::default(),
             previews: PreviewScheduler::default(),
             round_trips_fed_at: None,
             volume_unfitness: parts.previous_run.volume_unfitness,
@@ -222,8 +222,8 @@ impl Runner {
             mandate: parts.mandate,
             agent_tasks: JoinSet::new(),
             agent_callers: BTreeMap::new(),
-            tickets_issued: 0,
-            handover_done: None,
+            reply_tickets_issued: 0,
+            leadership_handed_over: None,
             status_facts: parts.status_facts,
             status,
             height_seen_ahead: watch::Sender::new(Height(0)),
@@ -234,8 +234,8 @@ impl Runner {
     /// Regains lost blocks, replays the consensus log, and then handles events until `shutdown`.
     pub(super) async fn run(
         mut self,
-        previous_run: PreviousRun,
-        mut inbox: mpsc::Receiver<Inbound>,
+        previous_run: PreviousRunState,
+        mut inbox: mpsc::Receiver<RunnerMessage>,
         mut introductions: mpsc::Receiver<RegistryIntroduction>,
         mut worker_outputs: mpsc::Receiver<WorkerOutput>,
         shutdown: CancellationToken,
@@ -276,8 +276,8 @@ impl Runner {
                     Err(error) => return Err(error.into()),
                 },
                 () = tokio::time::sleep_until(wake_at) => self.on_timers().await?,
-                Some(RegistryIntroduction { starts, take_over, reply }) = introductions.recv() => {
-                    self.on_directive(Directive::Meet { starts, take_over }, reply).await?;
+                Some(RegistryIntroduction { registry_start_history: starts, take_over, reply }) = introductions.recv() => {
+                    self.on_directive(Directive::Meet { registry_start_history: starts, take_over }, reply).await?;
                 }
                 Some(first) = inbox.recv() => {
                     let already_queued = iter::from_fn(|| inbox.try_recv().ok());
@@ -289,7 +289,7 @@ impl Runner {
                 }
                 // Under load, every transaction changes the txpool. Ignore those changes while
                 // consensus already knows that there is work for an ordinary block.
-                () = txpool_changed.notified(), if !self.has_work || self.has_only_heavy_work => {
+                () = txpool_changed.notified(), if !self.has_pending_work || self.has_only_heavy_work => {
                     self.update_pending_work().await?;
                 }
             }
@@ -299,7 +299,7 @@ impl Runner {
     }
 
     /// Starts consensus at the height above the head, by replaying the consensus log.
-    async fn replay(&mut self, previous_run: PreviousRun) -> Result<(), EngineError> {
+    async fn replay(&mut self, previous_run: PreviousRunState) -> Result<(), EngineError> {
         let height_start = next_height_start(&self.chain);
         // Read this node's signatures from the proofs first, because verifying removes the proofs.
         let own_votes_and_seal = self.frontier_proofs.votes_and_seal_of(&self.key);
@@ -349,14 +349,14 @@ impl Runner {
 
     /// Determines what the consensus log has lost, stores that durably if it is new, and passes it
     /// to the validator.
-    fn restore_amnesia(&mut self, previous_run: &PreviousRun) -> Result<(), EngineError> {
+    fn restore_amnesia(&mut self, previous_run: &PreviousRunState) -> Result<(), EngineError> {
         let amnesia = previous_run.decide(&self.chain).amnesia;
         if amnesia != previous_run.evidence.stored_amnesia {
             persist_amnesia(&self.data_dir, amnesia)?;
         }
 
         if let Some(lost_votes) = amnesia.lost_votes {
-            let (_, height) = lost_votes.up_to;
+            let (_, height) = lost_votes.highest_affected_position;
             tracing::error!(
                 %height,
                 evidence = ?lost_votes.evidence,
@@ -375,7 +375,7 @@ impl Runner {
     /// could contradict the votes that this node signed there.
     async fn regain_lost_blocks(
         &mut self,
-        previous_run: &PreviousRun,
+        previous_run: &PreviousRunState,
         introductions: &mut mpsc::Receiver<RegistryIntroduction>,
         worker_outputs: &mut mpsc::Receiver<WorkerOutput>,
         shutdown: &CancellationToken,
@@ -452,7 +452,7 @@ impl Runner {
     /// because the worker also reports the new head as an output.
     async fn submit_startup_action(&mut self, action: StartupAction) -> Result<(), EngineError> {
         let job = match action {
-            StartupAction::StoreBlock { proof, bytes } => Job::ApplyBlocks {
+            StartupAction::StoreBlock { proof, bytes } => WorkerJob::ApplyBlocks {
                 blocks: vec![SyncBlock {
                     records: Vec::new(),
                     block: bytes.into(),
@@ -460,7 +460,7 @@ impl Runner {
                 }],
                 reply: oneshot::channel().0,
             },
-            StartupAction::ActivateRecord(record) => Job::ActivateRecord {
+            StartupAction::ActivateRecord(record) => WorkerJob::ActivateRecord {
                 record: record.into(),
                 adopted_block: None,
                 reply: oneshot::channel().0,
@@ -548,7 +548,7 @@ impl Runner {
                 Ok(())
             }
             WorkerOutput::HeavyBlockStarted(block) => {
-                self.send_directly("heavy block", HeavyNotice::Block(block).encode());
+                self.send_directly("heavy block", HeavyTransactionNotice::Block(block).encode());
                 self.feed(Input::HeavyBlock {
                     height: block.height,
                     builder: self.key,
@@ -639,7 +639,7 @@ impl Runner {
     /// Starts consensus at the height above the chain's head.
     async fn start_next_height(&mut self, is_decided_by_votes: bool) -> Result<(), EngineError> {
         self.status.send_modify(|status| {
-            status.work_pending_since = self.has_work.then(Instant::now);
+            status.work_pending_since = self.has_pending_work.then(Instant::now);
             if is_decided_by_votes {
                 status.last_decided_at = Some(Instant::now());
             }
@@ -679,7 +679,7 @@ impl Runner {
         }
 
         let control = Arc::clone(self.heavy_build_control.insert(Arc::default()));
-        self.submit_job(Job::BuildAnnouncedHeavyBlock {
+        self.submit_job(WorkerJob::BuildAnnouncedHeavyBlock {
             builder,
             block,
             control,
@@ -690,7 +690,7 @@ impl Runner {
     /// Lets a pending shutdown continue, unless this node is still transferring its leadership.
     fn finish_handover_if_done(&mut self) {
         if !self.validator.driver().is_transferring_leadership() {
-            drop(self.handover_done.take());
+            drop(self.leadership_handed_over.take());
         }
     }
 
@@ -757,7 +757,7 @@ impl Runner {
         }
 
         // Check that the work still exists: transactions can leave the txpool without a block.
-        if self.has_work {
+        if self.has_pending_work {
             self.update_pending_work().await?;
         }
 
@@ -803,11 +803,11 @@ impl Runner {
             let lost_vote_position = driver
                 .amnesia()
                 .lost_votes
-                .map(|lost_votes| lost_votes.up_to)
+                .map(|lost_votes| lost_votes.highest_affected_position)
                 .filter(|(epoch, _)| Some(*epoch) >= driver.epoch());
             status.height_proved_by_lost_vote =
                 lost_vote_position.map(|(_, height)| Height(height.0.saturating_sub(1)));
-            status.extended_timeout = driver.extended_timeout();
+            status.timeout_after_slow_execution = driver.extended_timeout();
 
             should_notify
         });
@@ -823,11 +823,11 @@ impl Runner {
 
     /// Handles a batch of messages from the inbox. Consecutive consensus messages form one turn, so
     /// that their log records are synced to disk together.
-    async fn on_inbound_batch(&mut self, batch: Vec<Inbound>) -> Result<(), EngineError> {
-        let mut turn = Turn::default();
+    async fn on_inbound_batch(&mut self, batch: Vec<RunnerMessage>) -> Result<(), EngineError> {
+        let mut turn = MessageBatchResults::default();
         for inbound in batch {
             // Other messages perform their effects at once, and must not overtake the turn's.
-            if !matches!(inbound, Inbound::Message { .. }) {
+            if !matches!(inbound, RunnerMessage::Message { .. }) {
                 self.end_turn(&mut turn).await?;
             }
             self.on_inbound(inbound, &mut turn).await?;
@@ -836,8 +836,8 @@ impl Runner {
     }
 
     /// Performs the effects that `turn` has collected, and leaves it empty.
-    async fn end_turn(&mut self, turn: &mut Turn) -> Result<(), EngineError> {
-        let Turn { effects, voters } = std::mem::take(turn);
+    async fn end_turn(&mut self, turn: &mut MessageBatchResults) -> Result<(), EngineError> {
+        let MessageBatchResults { effects, voters } = std::mem::take(turn);
         if effects.is_empty() && voters.is_empty() {
             return Ok(());
         }
@@ -849,44 +849,50 @@ impl Runner {
         Ok(())
     }
 
-    async fn on_inbound(&mut self, inbound: Inbound, turn: &mut Turn) -> Result<(), EngineError> {
+    async fn on_inbound(
+        &mut self,
+        inbound: RunnerMessage,
+        turn: &mut MessageBatchResults,
+    ) -> Result<(), EngineError> {
         match inbound {
-            Inbound::Message {
+            RunnerMessage::Message {
                 from, bytes, token, ..
             } => self.on_consensus_gossip(from, &bytes, token, turn).await,
-            Inbound::HighestVote { answer, seal } => {
+            RunnerMessage::HighestVote { answer, seal } => {
                 if let Some(seal) = seal {
                     self.feed(Input::SealSeen(seal)).await?;
                 }
                 self.feed(Input::HighestVoteSeen(*answer)).await
             }
-            Inbound::FrontierProofs(proofs) => {
+            RunnerMessage::FrontierProofs(proofs) => {
                 self.store_frontier_proofs(proofs)?;
                 let mut inputs = self.frontier_proofs.votes_and_seal_of(&self.key);
                 inputs.extend(self.take_verified_proofs());
                 self.feed_all(inputs).await
             }
-            Inbound::HoldReleased => {
+            RunnerMessage::HoldReleased => {
                 self.status
                     .send_modify(|status| status.is_held_as_old_copy = false);
                 self.feed(Input::HeldAsOldCopy(false)).await
             }
-            Inbound::Directive { directive, reply } => self.on_directive(*directive, reply).await,
-            Inbound::LockedBlockRequest { block, reply } => {
+            RunnerMessage::Directive { directive, reply } => {
+                self.on_directive(*directive, reply).await
+            }
+            RunnerMessage::LockedBlockRequest { block, reply } => {
                 if reply.send(self.locked_block(block)).is_err() {
                     tracing::debug!(%block, "nobody waits for a locked block any more");
                 }
                 Ok(())
             }
-            Inbound::RecordGossiped {
+            RunnerMessage::RecordGossiped {
                 from, bytes, token, ..
             } => self.on_record_gossip(from, &bytes, token).await,
-            Inbound::PeerConnected(peer) => {
+            RunnerMessage::PeerConnected(peer) => {
                 tracing::debug!(%peer, "a peer connected that may lack a record");
                 self.notify_agent(AgentEvent::PeerConnected).await
             }
-            Inbound::PeerDisconnected(peer) => self.feed(Input::Disconnected(peer)).await,
-            Inbound::Approvals {
+            RunnerMessage::PeerDisconnected(peer) => self.feed(Input::Disconnected(peer)).await,
+            RunnerMessage::Approvals {
                 record_hash,
                 approvals,
             } => {
@@ -896,8 +902,10 @@ impl Runner {
                 })
                 .await
             }
-            Inbound::PrepareToStop { handover_done } => {
-                self.handover_done = Some(handover_done);
+            RunnerMessage::PrepareToStop {
+                leadership_handed_over: handover_done,
+            } => {
+                self.leadership_handed_over = Some(handover_done);
                 self.feed(Input::PrepareToStop).await?;
                 self.finish_handover_if_done();
                 Ok(())
@@ -912,7 +920,7 @@ impl Runner {
         from: PublicKey,
         bytes: &[u8],
         token: MessageToken,
-        turn: &mut Turn,
+        turn: &mut MessageBatchResults,
     ) -> Result<(), EngineError> {
         // Previews and notices are never relayed. Both can start a job of the worker, so end the
         // turn first: it may hold the commit of the parent block, which the job must follow.
@@ -921,7 +929,7 @@ impl Runner {
             self.end_turn(turn).await?;
             return self.on_preview(from, preview).await;
         }
-        if let Some(notice) = HeavyNotice::decode(bytes) {
+        if let Some(notice) = HeavyTransactionNotice::decode(bytes) {
             self.network.ignore(token);
             self.end_turn(turn).await?;
             let validators = &self.chain.head().validators;
@@ -959,7 +967,7 @@ impl Runner {
             deadline: Some(Instant::now() + round_duration),
         };
 
-        self.submit_job(Job::Preview {
+        self.submit_job(WorkerJob::Preview {
             height,
             bytes,
             limit,
@@ -972,9 +980,9 @@ impl Runner {
             .validator
             .receive_heartbeat(elapsed_since(self.started_at), signed)
         {
-            Admission::Accept => self.network.accept_heartbeat(token),
-            Admission::Ignore(_) => self.network.ignore(token),
-            Admission::Reject(reason) => {
+            MessageAdmission::Accept => self.network.accept_heartbeat(token),
+            MessageAdmission::Ignore(_) => self.network.ignore(token),
+            MessageAdmission::Reject(reason) => {
                 tracing::debug!(%from, reason, "a heartbeat is invalid");
                 self.network.reject(token);
             }
@@ -983,7 +991,13 @@ impl Runner {
 
     /// Decodes a consensus message, reports to gossip whether to relay it, and feeds it to the
     /// validator unless it is rejected. The effects are added to `turn`, not yet performed.
-    fn on_message(&mut self, from: PublicKey, bytes: &[u8], token: MessageToken, turn: &mut Turn) {
+    fn on_message(
+        &mut self,
+        from: PublicKey,
+        bytes: &[u8],
+        token: MessageToken,
+        turn: &mut MessageBatchResults,
+    ) {
         // Decode with the largest block size that the chain can ever allow. The driver applies the
         // limit of the message's height.
         let max_block_bytes = max_encoded_bytes(self.chain.spec().block_bytes_ceiling());
@@ -1008,27 +1022,27 @@ impl Runner {
         // A message for a decided height is ignored, but can still show that a validator was sent
         // another block. The deferred messages of that height must then be relayed.
         let may_show_disagreement = match admission {
-            Admission::Accept => true,
-            Admission::Ignore(_) => message.height() < height,
-            Admission::Reject(_) => false,
+            MessageAdmission::Accept => true,
+            MessageAdmission::Ignore(_) => message.height() < height,
+            MessageAdmission::Reject(_) => false,
         };
         if may_show_disagreement {
             self.relay_contradicted(&message);
         }
 
         match admission {
-            Admission::Accept => {
+            MessageAdmission::Accept => {
                 if self.relay_limiter.should_relay(now, height, &message) {
                     self.accept_and_relay_if_needed(&message, bytes, token);
                 } else {
                     self.network.ignore(token);
                 }
             }
-            Admission::Ignore(reason) => {
+            MessageAdmission::Ignore(reason) => {
                 tracing::trace!(%from, reason, "a message of consensus goes no further");
                 self.network.ignore(token);
             }
-            Admission::Reject(reason) => {
+            MessageAdmission::Reject(reason) => {
                 tracing::debug!(%from, reason, "a message of consensus is wrong");
                 self.network.reject(token);
                 return;
@@ -1083,7 +1097,7 @@ impl Runner {
             .header
             .base_fee_per_gas
             .is_some_and(|fee| params.clamp_base_fee(fee) != fee);
-        let must_carry_recovery_record = head.due_record.is_some();
+        let must_carry_recovery_record = head.record_awaiting_next_block.is_some();
         let has_other_work = is_head_fee_out_of_bounds
             || self
                 .validator
@@ -1099,10 +1113,10 @@ impl Runner {
         }
 
         let has_work = has_transactions || has_other_work;
-        if has_work == self.has_work {
+        if has_work == self.has_pending_work {
             return Ok(());
         }
-        self.has_work = has_work;
+        self.has_pending_work = has_work;
         self.status
             .send_modify(|status| status.work_pending_since = has_work.then(Instant::now));
         self.feed(Input::HasWork(has_work)).await
@@ -1116,6 +1130,6 @@ fn read_block_summary(bytes: &[u8]) -> Option<BlockSummary> {
         hash: Hash(header.hash_slow().0),
         height: Height(header.number),
         builder: axolotl_ledger::block::builder_of(&header)?,
-        has_record: axolotl_ledger::block::has_record(&header),
+        carries_epoch_record: axolotl_ledger::block::has_record(&header),
     })
 }

@@ -16,18 +16,18 @@ use axolotl_common::{Epoch, Height, PublicKey};
 use axolotl_consensus::{SignedVote, highest_votes};
 use parking_lot::Mutex;
 
-use super::PreviousRun;
+use super::PreviousRunState;
 
 /// The data for the status exchange, which the runner keeps up to date.
 #[derive(Debug)]
-pub struct StatusFacts {
+pub struct PeerStatusData {
     /// The highest vote that this node has received from each validator, encoded with Borsh.
     pub highest_votes: BTreeMap<PublicKey, Bytes>,
     /// When the votes of the current validators arrived, and when this node last signed one.
     pub vote_arrivals: VoteArrivals,
     /// Each validator's signed note that it has sealed an epoch, encoded with Borsh. The notes come
     /// from the staged draft and from the newest recovery record.
-    pub seals: BTreeMap<PublicKey, Bytes>,
+    pub seal_notes: BTreeMap<PublicKey, Bytes>,
     /// The highest epoch that this node has sealed. All earlier epochs are sealed too.
     pub sealed_epoch: Option<Epoch>,
     /// Whether this node must not vote from its volume. If so, [`Self::highest_votes`] may be
@@ -37,10 +37,10 @@ pub struct StatusFacts {
     pub is_hung: bool,
 }
 
-impl StatusFacts {
+impl PeerStatusData {
     /// Returns the data to report until consensus starts. Peers may need it for their own amnesia
     /// check, before they can decide the blocks that this node is waiting for.
-    pub fn at_startup(previous_run: &PreviousRun, chain: &Chain) -> Self {
+    pub fn at_startup(previous_run: &PreviousRunState, chain: &Chain) -> Self {
         let encoded_votes = highest_votes(&previous_run.evidence.log_records)
             .into_iter()
             .map(|(validator, vote)| (validator, encode_vote(&vote)))
@@ -50,7 +50,7 @@ impl StatusFacts {
         Self {
             highest_votes: encoded_votes,
             vote_arrivals: VoteArrivals::default(),
-            seals: BTreeMap::new(),
+            seal_notes: BTreeMap::new(),
             sealed_epoch: None,
             is_hung: false,
             is_unfit: previous_run.volume_unfitness.is_some() || has_lost_votes(),
@@ -64,7 +64,7 @@ pub(super) fn encode_vote(vote: &SignedVote) -> Bytes {
     bytes.into()
 }
 
-/// When the votes of one validator arrived. This is a [`axolotl_consensus::LastVote`] with its
+/// When the votes of one validator arrived. This is a [`axolotl_consensus::LastReceivedVote`] with its
 /// times converted to the process's clock.
 #[derive(Clone, Copy, Debug)]
 pub struct VoteArrival {
@@ -75,9 +75,9 @@ pub struct VoteArrival {
     /// When the validator's last vote arrived.
     pub last_seen_at: Instant,
     /// Since when other validators' votes have been arriving for higher heights than this one's.
-    pub missing_since: Option<Instant>,
+    pub behind_others_since: Option<Instant>,
     /// Since when this node has been voting at higher heights than this validator.
-    pub unanswered_since: Option<Instant>,
+    pub behind_this_node_since: Option<Instant>,
     /// The round-trip time to the validator.
     pub round_trip: Option<Duration>,
     /// The time from the arrival of the last leader's proposals to the arrival of this validator's
@@ -95,5 +95,5 @@ pub struct VoteArrivals {
     pub last_signed: Option<((Epoch, Height), Instant)>,
 }
 
-/// The [`StatusFacts`], shared between the engine and the network.
-pub type SharedStatusFacts = Arc<Mutex<StatusFacts>>;
+/// The [`PeerStatusData`], shared between the engine and the network.
+pub type SharedPeerStatusData = Arc<Mutex<PeerStatusData>>;

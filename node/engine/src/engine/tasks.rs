@@ -13,7 +13,7 @@ use axolotl_consensus::agent::{ActivationOutcome, AgentEvent, DirectiveError};
 use axolotl_network::Network;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::engine::worker::Job;
+use crate::engine::worker::WorkerJob;
 
 /// Limit on the peers that are asked for the adopted block, one after the other.
 const MAX_PEERS_ASKED: usize = 16;
@@ -34,14 +34,14 @@ pub(super) async fn run_with_timeout(
 
 /// Has the worker store a draft on disk, with the block that it adopts.
 pub(super) async fn stage(
-    jobs: mpsc::Sender<Job>,
+    jobs: mpsc::Sender<WorkerJob>,
     task_id: u64,
     ballot: Ballot,
     draft: Arc<EpochRecord>,
     adopted_block: Option<Bytes>,
 ) -> Result<AgentEvent, DirectiveError> {
     let (reply, answer) = oneshot::channel();
-    let job = Job::StageDraft {
+    let job = WorkerJob::StageDraft {
         ballot,
         draft,
         adopted_block: adopted_block.map(Into::into),
@@ -54,13 +54,13 @@ pub(super) async fn stage(
 
 /// Has the worker put a record into force.
 pub(super) async fn activate(
-    jobs: mpsc::Sender<Job>,
+    jobs: mpsc::Sender<WorkerJob>,
     task_id: u64,
     record: Arc<SignedRecord>,
     adopted_block: Option<Bytes>,
 ) -> Result<AgentEvent, DirectiveError> {
     let (reply, answer) = oneshot::channel();
-    let job = Job::ActivateRecord {
+    let job = WorkerJob::ActivateRecord {
         record,
         adopted_block: adopted_block.map(Into::into),
         reply,
@@ -76,8 +76,8 @@ pub(super) async fn activate(
 
 /// Queues a job, and waits for its answer. Fails only if the worker has stopped.
 async fn run_on_worker<T>(
-    jobs: &mpsc::Sender<Job>,
-    job: Job,
+    jobs: &mpsc::Sender<WorkerJob>,
+    job: WorkerJob,
     answer: oneshot::Receiver<T>,
 ) -> Result<T, DirectiveError> {
     jobs.send(job).await.map_err(|_| DirectiveError::Stopping)?;

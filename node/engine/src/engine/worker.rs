@@ -44,12 +44,13 @@ use tokio::sync::{mpsc, oneshot};
 
 pub(super) use self::limits::{CheckLimit, JobControl};
 use self::{
-    heavy::HeavyBuilder,
-    limits::{BudgetedTxSource, BuildLimit},
-    root_cost::RootCost,
+    heavy::HeavyBlockBuilder,
+    limits::{BudgetedTxSource, BuildTimeLimits},
+    root_cost::StateRootTimePerKey,
 };
 use super::{
-    ChainConflict, EngineError, EngineMetrics, ExecutionRefusal, heavy::HeavyBlock, previews,
+    ChainConflict, EngineError, EngineMetrics, ExecutionRefusal, heavy::HeavyBlockAnnouncement,
+    previews,
 };
 use crate::sync::ApplyError;
 
@@ -60,7 +61,7 @@ pub(super) const JOB_QUEUE_CAPACITY: usize = 64;
 const MAX_CACHED_EXECUTIONS: usize = 8;
 
 /// A request to the worker.
-pub(super) enum Job {
+pub(super) enum WorkerJob {
     /// Build a block on top of the head.
     Build {
         /// Height of the block.
@@ -68,13 +69,13 @@ pub(super) enum Job {
         /// Round in which the block will be proposed.
         round: Round,
         /// Time limit for executing the block's transactions.
-        budget: Duration,
+        execution_time_budget: Duration,
         /// Whether the block may instead hold one heavy transaction.
-        allows_heavy: bool,
+        allows_heavy_transaction: bool,
         /// An encoded planned record to include. It is left out if no block may carry it any more.
-        record: Option<Bytes>,
+        planned_record: Option<Bytes>,
         /// The validator that the block's header is to name as the next leader.
-        successor: Option<PublicKey>,
+        next_leader: Option<PublicKey>,
         /// Lets the runner cancel the build.
         control: Arc<JobControl>,
     },
@@ -93,7 +94,7 @@ pub(super) enum Job {
         /// The leader.
         builder: PublicKey,
         /// The block that the leader has announced.
-        block: HeavyBlock,
+        block: HeavyBlockAnnouncement,
         /// Lets the runner cancel the build.
         control: Arc<JobControl>,
     },
@@ -127,7 +128,7 @@ pub(super) enum Job {
     /// Replace the chain's state with the state of a later block, which state sync has copied.
     AdoptState {
         /// The complete copy.
-        copy: Box<StateSyncDownload>,
+        download: Box<StateSyncDownload>,
         /// Receives the new height of the head, or `None` if the copy was not adopted.
         reply: oneshot::Sender<Option<Height>>,
     },
@@ -161,7 +162,7 @@ pub(super) enum Job {
     },
 }
 
-impl Job {
+impl WorkerJob {
     /// Returns the job's label in metrics and logs.
     const fn name(&self) -> &'static str {
         match self {
@@ -184,7 +185,7 @@ pub(super) enum WorkerOutput {
     /// runner to send to the other validators.
     Preview(Vec<u8>),
     /// The worker has started to build a heavy block, which the runner must announce.
-    HeavyBlockStarted(HeavyBlock),
+    HeavyBlockStarted(HeavyBlockAnnouncement),
     /// A block was built.
     Built {
         /// Height of the block.
@@ -226,7 +227,7 @@ pub(super) enum WorkerOutput {
 }
 
 /// The state of the worker's thread.
-pub(super) struct Worker {
+pub(super) struct BlockWorker {
     pub(super) chain: Chain,
     pub(super) txpool: TxPool,
     pub(super) key: PublicKey,
@@ -234,13 +235,13 @@ pub(super) struct Worker {
     /// The blocks that were executed for the next height, by hash.
     execution_cache: BTreeMap<B256, CachedExecution>,
     /// What the cached blocks were executed on.
-    cache_basis: Option<ExecutionBasis>,
-    heavy_builder: HeavyBuilder,
+    cached_parent_and_epoch: Option<ParentAndEpoch>,
+    heavy_builder: HeavyBlockBuilder,
     /// Whether this process has committed a block that it saw votes decide.
     has_decided_by_votes: bool,
     /// The [`roles_hash`] with which the txpool's senders were last checked.
     last_roles_hash: Option<B256>,
-    root_cost: RootCost,
+    root_cost: StateRootTimePerKey,
     metrics: EngineMetrics,
 }
 
@@ -253,12 +254,12 @@ struct CachedExecution {
 /// What a block's validity depends on: its parent, and the record of the epoch in force. A recovery
 /// can change the record without changing the parent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct ExecutionBasis {
+struct ParentAndEpoch {
     parent_hash: B256,
     epoch_record_hash: Hash,
 }
 
-impl Worker {
+impl BlockWorker {
     /// Creates a worker that sends its outputs to `outputs`.
     pub(super) fn new(
         chain: Chain,
@@ -272,11 +273,11 @@ impl Worker {
             key,
             outputs,
             execution_cache: BTreeMap::new(),
-            cache_basis: None,
-            heavy_builder: HeavyBuilder::default(),
+            cached_parent_and_epoch: None,
+            heavy_builder: HeavyBlockBuilder::default(),
             has_decided_by_votes: false,
             last_roles_hash: None,
-            root_cost: RootCost::default(),
+            root_cost: StateRootTimePerKey::default(),
             metrics: EngineMetrics::default(),
         }
     }
@@ -287,7 +288,7 @@ impl Worker {
     }
 
     /// Runs jobs until the queue is closed or a fatal error occurs.
-    pub(super) fn run(mut self, mut jobs: mpsc::Receiver<Job>) {
+    pub(super) fn run(mut self, mut jobs: mpsc::Receiver<WorkerJob>) {
         while let Some(job) = jobs.blocking_recv() {
             let name = job.name();
             let started_at = Instant::now();
@@ -309,15 +310,15 @@ impl Worker {
     }
 
     /// Runs one job. Every error is fatal.
-    fn run_job(&mut self, job: Job) -> Result<(), EngineError> {
+    fn run_job(&mut self, job: WorkerJob) -> Result<(), EngineError> {
         match job {
-            Job::Build {
+            WorkerJob::Build {
                 height,
                 round,
-                budget,
-                allows_heavy,
-                record,
-                successor,
+                execution_time_budget: budget,
+                allows_heavy_transaction: allows_heavy,
+                planned_record: record,
+                next_leader: successor,
                 control,
             } => self.build(
                 (height, round),
@@ -325,36 +326,39 @@ impl Worker {
                 (record, successor),
                 &control,
             ),
-            Job::BuildAnnouncedHeavyBlock {
+            WorkerJob::BuildAnnouncedHeavyBlock {
                 builder,
                 block,
                 control,
             } => self.build_announced_heavy_block(builder, block, &control),
-            Job::Preview {
+            WorkerJob::Preview {
                 height,
                 bytes,
                 limit,
             } => self.preview(height, &bytes, &limit),
-            Job::Check {
+            WorkerJob::Check {
                 height,
                 round,
                 block,
                 bytes,
                 limit,
             } => self.check((height, round), block, &bytes, &limit),
-            Job::Commit { certificate, bytes } => self.commit(certificate, &bytes),
-            Job::ApplyBlocks { blocks, reply } => self.apply_blocks(&blocks, reply),
-            Job::AdoptState { copy, reply } => self.adopt_state(*copy, reply),
-            Job::BuildState {
+            WorkerJob::Commit { certificate, bytes } => self.commit(certificate, &bytes),
+            WorkerJob::ApplyBlocks { blocks, reply } => self.apply_blocks(&blocks, reply),
+            WorkerJob::AdoptState {
+                download: copy,
+                reply,
+            } => self.adopt_state(*copy, reply),
+            WorkerJob::BuildState {
                 genesis_path,
                 reply,
             } => self.build_state(genesis_path, reply),
-            Job::ActivateRecord {
+            WorkerJob::ActivateRecord {
                 record,
                 adopted_block,
                 reply,
             } => self.activate_and_publish(&record, adopted_block.as_deref(), reply),
-            Job::StageDraft {
+            WorkerJob::StageDraft {
                 ballot,
                 draft,
                 adopted_block,
@@ -401,7 +405,7 @@ impl Worker {
         let outcome =
             if may_be_heavy && let Some(tx) = self.txpool.next_heavy(base_fee_above(&self.chain)) {
                 // Announce the block first, so that the other validators build it at the same time.
-                self.send_output(WorkerOutput::HeavyBlockStarted(HeavyBlock {
+                self.send_output(WorkerOutput::HeavyBlockStarted(HeavyBlockAnnouncement {
                     height,
                     timestamp,
                     transaction_hash: tx.hash(),
@@ -446,7 +450,7 @@ impl Worker {
         may_send_preview: bool,
         control: &JobControl,
     ) -> Result<ExecutedBlock, ExecutionError> {
-        let limit = BuildLimit::new(control, budget, self.root_cost);
+        let limit = BuildTimeLimits::new(control, budget, self.root_cost);
         let max_budget =
             axolotl_consensus::max_build_budget(&self.chain.spec().genesis.axolotl().timing);
         let candidates = self.txpool.best(base_fee_above(&self.chain));
@@ -478,7 +482,7 @@ impl Worker {
     fn build_announced_heavy_block(
         &mut self,
         builder: PublicKey,
-        block: HeavyBlock,
+        block: HeavyBlockAnnouncement,
         control: &JobControl,
     ) -> Result<(), EngineError> {
         self.drop_stale_executions();
@@ -653,12 +657,12 @@ impl Worker {
     /// Empties the cache if the tip or the epoch has changed since its blocks were executed.
     fn drop_stale_executions(&mut self) {
         let tip = self.chain.tip();
-        let current_basis = Some(ExecutionBasis {
+        let current_basis = Some(ParentAndEpoch {
             parent_hash: tip.hash,
             epoch_record_hash: tip.validators.record_hash(),
         });
-        if self.cache_basis != current_basis {
-            self.cache_basis = current_basis;
+        if self.cached_parent_and_epoch != current_basis {
+            self.cached_parent_and_epoch = current_basis;
             self.execution_cache.clear();
         }
     }
@@ -887,7 +891,7 @@ pub(crate) fn sender_state(
 /// Returns the storage root of the permissions contract, which changes whenever an account's role
 /// does. Returns `None` on a chain without permissions.
 fn roles_hash(params: &ChainParams, state: &dyn FlatState) -> Option<B256> {
-    if !params.permissions {
+    if !params.requires_account_roles {
         return None;
     }
     let contract = state.account(&keccak256(PERMISSIONS_ADDRESS)).ok()?;

@@ -13,7 +13,7 @@ use axolotl_ledger::failures;
 use axolotl_network::limits::MAX_SYNC_REQUEST_BYTES;
 use axolotl_storage::block_log::{decode_receipts, failed_count};
 
-use super::{Source, SourceError, Sources, retry_while_declined};
+use super::{ChainDataSource, ChainDataSources, SourceError, retry_while_declined};
 
 const _: () = assert!(MAX_FAILURE_BLOCKS * size_of::<Height>() < MAX_SYNC_REQUEST_BYTES);
 /// Limit on the peers that are asked besides the source of the blocks. Asking all peers could be
@@ -26,8 +26,8 @@ const MAX_OTHER_PEERS: usize = 4;
 /// If some failures are still missing and `source`, which may have them, did not answer.
 pub async fn add_failures(
     chain: &Chain,
-    sources: &Sources,
-    source: &Arc<dyn Source>,
+    sources: &ChainDataSources,
+    source: &Arc<dyn ChainDataSource>,
     blocks: &mut [UnverifiedBlock],
 ) -> Result<(), SourceError> {
     let receipts = blocks
@@ -36,7 +36,7 @@ pub async fn add_failures(
     let mut failures_by_height = fetch(chain, sources, source, receipts.collect()).await?;
 
     for block in blocks {
-        block.failures = failures_by_height.remove(&block.proof.height());
+        block.revert_reasons = failures_by_height.remove(&block.proof.height());
     }
     Ok(())
 }
@@ -48,11 +48,11 @@ pub async fn add_failures(
 /// As [`add_failures`].
 pub(super) async fn fetch(
     chain: &Chain,
-    sources: &Sources,
-    source: &Arc<dyn Source>,
+    sources: &ChainDataSources,
+    source: &Arc<dyn ChainDataSource>,
     receipts_by_height: Vec<(Height, Bytes)>,
 ) -> Result<BTreeMap<Height, Vec<u8>>, SourceError> {
-    let mut search = FailureSearch::default();
+    let mut search = RevertReasonFetch::default();
     for (height, receipts) in receipts_by_height {
         if failed_count(&receipts) > 0 {
             search.receipts_without_failures.insert(height, receipts);
@@ -74,7 +74,7 @@ pub(super) async fn fetch(
 
     // Ask the source of the blocks first if it is a validator, or if it is not a peer, in which
     // case the registry vouches for it. Otherwise ask it right after the validators.
-    let is_validator = |candidate: &Arc<dyn Source>| {
+    let is_validator = |candidate: &Arc<dyn ChainDataSource>| {
         candidate
             .peer()
             .is_some_and(|peer| head.validators.contains(&peer))
@@ -103,16 +103,16 @@ pub(super) async fn fetch(
 
 /// The progress of collecting the failures of some blocks from several sources.
 #[derive(Default)]
-struct FailureSearch {
+struct RevertReasonFetch {
     /// The stored receipts of the blocks whose failures are still missing.
     receipts_without_failures: BTreeMap<Height, Bytes>,
     /// The encoded failures that have arrived.
     failures_by_height: BTreeMap<Height, Vec<u8>>,
 }
 
-impl FailureSearch {
+impl RevertReasonFetch {
     /// Asks one source for all failures that are still missing, in order of height.
-    async fn request_missing(&mut self, source: &dyn Source) -> Result<(), SourceError> {
+    async fn request_missing(&mut self, source: &dyn ChainDataSource) -> Result<(), SourceError> {
         let mut next_height = Height(0);
         loop {
             let heights: Vec<Height> = self

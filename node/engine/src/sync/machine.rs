@@ -312,7 +312,7 @@ impl SyncMachine {
     pub(crate) fn status(&self, now: Duration) -> SyncStatus {
         SyncStatus {
             tip: Height(self.tip),
-            target: Height(self.target(now).max(self.tip)),
+            highest_peer_height: Height(self.target(now).max(self.tip)),
             is_syncing: self.is_syncing(),
             peer_count: self.peers.len(),
             state_sync_progress: None,

@@ -16,7 +16,7 @@
 //!
 //! - Ranges are fetched from several peers at once, while earlier ranges are being applied. They
 //!   are applied strictly in order.
-//! - Nothing is trusted. The [`Applier`] checks each block against its certificate, and the
+//! - Nothing is trusted. The [`BlockApplier`] checks each block against its certificate, and the
 //!   certificate against the validator set that the preceding blocks define.
 //! - If a peer does not deliver the blocks that it reports, it is charged and the blocks are
 //!   requested from another peer. The peer gets no requests during a back-off that grows with each
@@ -27,7 +27,7 @@
 //! - A node that is far behind does not fetch every block. It downloads a peer's state by
 //!   [state sync](Copier), and block sync continues above that state.
 //! - Consensus and sync may work on the same height. The runner is notified of each block that
-//!   consensus commits and drops obsolete requests, and the [`Applier`] skips blocks that the chain
+//!   consensus commits and drops obsolete requests, and the [`BlockApplier`] skips blocks that the chain
 //!   already holds.
 
 mod failures;
@@ -39,10 +39,13 @@ mod status;
 mod trust;
 
 pub use failures::add_failures;
-pub use runner::{Applier, ApplyError, ApplyFault, BlockSource, SyncFatal, SyncHandle, start};
+pub use runner::{
+    ApplyError, ApplyFault, BlockApplier, BlockSource, FatalSyncError, SyncHandle, start,
+};
 pub(crate) use sources::into_source_future;
 pub use sources::{
-    Source, SourceError, SourceFuture, SourceOffer, Sources, UpstreamOffer, retry_while_declined,
+    ChainDataSource, ChainDataSources, SourceError, SourceFuture, SourceWithBlocks, UpstreamOffer,
+    retry_while_declined,
 };
 pub use state_sync::{StateSyncer, SyncMode, serve as serve_snapshot};
 pub use status::SyncStatus;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use alloy_primitives::Bytes;
-use axolotl_chain::{ImportRejection, StateSyncRequester};
+use axolotl_chain::{ImportRejection, StateSyncPriority};
 use axolotl_common::{Height, PublicKey};
 use axolotl_ledger::snapshot::Progress;
 use axolotl_network::{
@@ -23,7 +23,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    SourceError, Sources,
+    ChainDataSources, SourceError,
     machine::{MAX_PEERS, RequestId, SyncAction, SyncInput, SyncMachine},
     state_sync::{StateSyncOutcome, StateSyncer},
     status::SyncStatus,
@@ -45,7 +45,7 @@ const TICK_INTERVAL: Duration = Duration::from_millis(100);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Applies blocks to the chain.
-pub trait Applier: Send + Sync + 'static {
+pub trait BlockApplier: Send + Sync + 'static {
     /// Returns the height of the chain.
     fn tip_height(&self) -> Height;
 
@@ -109,12 +109,12 @@ pub trait BlockSource: Send + Sync + 'static {
 
     /// Answers a state sync request, as [`super::serve_snapshot`] does. Returns `None` if this node
     /// does not serve the requested state.
-    fn snapshot(&self, request: &[u8], requester: StateSyncRequester) -> Option<Bytes>;
+    fn snapshot(&self, request: &[u8], requester: StateSyncPriority) -> Option<Bytes>;
 }
 
 /// A fatal error of sync. The process must end.
 #[derive(Debug, thiserror::Error)]
-pub enum SyncFatal {
+pub enum FatalSyncError {
     /// The node could not apply a block, through no fault of the block.
     #[error("sync: {0}")]
     Apply(#[from] ApplyError),
@@ -136,7 +136,7 @@ pub struct SyncHandle {
     /// Permits to serve a request of any peer.
     serving_permits: Arc<Semaphore>,
     /// Permits to serve a state sync request of an approved peer.
-    reserved_permits: Arc<Semaphore>,
+    approved_peer_permits: Arc<Semaphore>,
     approved_peers: watch::Sender<BTreeSet<PublicKey>>,
 }
 
@@ -198,7 +198,7 @@ impl SyncHandle {
         reply: BlocksReply,
     ) {
         let count = (count as usize).min(MAX_SYNC_BLOCKS);
-        self.spawn_answer(StateSyncRequester::Other, move |source| {
+        self.spawn_answer(StateSyncPriority::Other, move |source| {
             let blocks = if accepts_unverified {
                 source.old_blocks(first, count, SYNC_ANSWER_TARGET_BYTES)
             } else {
@@ -212,7 +212,7 @@ impl SyncHandle {
     /// [`Self::serve_blocks`]. The answer ends when it is full, or before the first block whose
     /// receipts this node lacks.
     pub fn serve_receipts(&self, first: Height, count: u32, reply: BlocksReply) {
-        self.spawn_answer(StateSyncRequester::Other, move |source| {
+        self.spawn_answer(StateSyncPriority::Other, move |source| {
             let mut answer = Vec::new();
             let mut answer_bytes = 0;
             for height in (first.0..).take(count as usize) {
@@ -232,7 +232,7 @@ impl SyncHandle {
     }
 
     /// Replaces the set of peers whose state sync has priority: see
-    /// [`StateSyncRequester::Approved`].
+    /// [`StateSyncPriority::Approved`].
     pub fn set_approved(&self, peers: BTreeSet<PublicKey>) {
         self.approved_peers.send_replace(peers);
     }
@@ -241,9 +241,9 @@ impl SyncHandle {
     /// peers have additional capacity reserved for them.
     pub fn serve_snapshot(&self, peer: &PublicKey, request: Bytes, reply: BlocksReply) {
         let requester = if self.approved_peers.borrow().contains(peer) {
-            StateSyncRequester::Approved
+            StateSyncPriority::Approved
         } else {
-            StateSyncRequester::Other
+            StateSyncPriority::Other
         };
         self.spawn_answer(requester, move |source| {
             reply.send_items(source.snapshot(&request, requester));
@@ -254,12 +254,12 @@ impl SyncHandle {
     /// reply that it owns, which declines the request.
     fn spawn_answer(
         &self,
-        requester: StateSyncRequester,
+        requester: StateSyncPriority,
         answer: impl FnOnce(&dyn BlockSource) + Send + 'static,
     ) {
         let try_acquire = |permits: &Arc<Semaphore>| Arc::clone(permits).try_acquire_owned().ok();
-        let permit = if requester == StateSyncRequester::Approved {
-            try_acquire(&self.reserved_permits).or_else(|| try_acquire(&self.serving_permits))
+        let permit = if requester == StateSyncPriority::Approved {
+            try_acquire(&self.approved_peer_permits).or_else(|| try_acquire(&self.serving_permits))
         } else {
             try_acquire(&self.serving_permits)
         };
@@ -291,19 +291,19 @@ fn send_if_higher(sender: &watch::Sender<Height>, height: Height) {
 ///
 /// When `shutdown` is cancelled, the task finishes the batch that is being applied, and ends.
 pub fn start(
-    sources: Sources,
-    applier: Arc<dyn Applier>,
+    sources: ChainDataSources,
+    applier: Arc<dyn BlockApplier>,
     block_source: Arc<dyn BlockSource>,
     state_syncer: Option<StateSyncer>,
     shutdown: CancellationToken,
-) -> (SyncHandle, JoinHandle<Result<(), SyncFatal>>) {
+) -> (SyncHandle, JoinHandle<Result<(), FatalSyncError>>) {
     let tip = applier.tip_height();
     let (input_sender, input_receiver) = mpsc::channel(INPUT_QUEUE_CAPACITY);
     let (committed_sender, committed_receiver) = watch::channel(tip);
     let (height_seen_sender, height_seen_receiver) = watch::channel(Height(0));
     let (status_sender, status_receiver) = watch::channel(SyncStatus {
         tip,
-        target: tip,
+        highest_peer_height: tip,
         ..SyncStatus::default()
     });
 
@@ -339,7 +339,7 @@ pub fn start(
         status: status_receiver,
         block_source,
         serving_permits: Arc::new(Semaphore::new(MAX_SERVED_REQUESTS)),
-        reserved_permits: Arc::new(Semaphore::new(RESERVED_SERVED_REQUESTS)),
+        approved_peer_permits: Arc::new(Semaphore::new(RESERVED_SERVED_REQUESTS)),
         approved_peers: watch::Sender::default(),
     };
     (handle, task)
@@ -350,8 +350,8 @@ type BlockRequestOutcome = (RequestId, Result<Vec<SyncBlock>, SourceError>);
 
 /// The sync task. It feeds inputs to the state machine, and spawns a task for each slow action.
 struct SyncRunner {
-    sources: Sources,
-    applier: Arc<dyn Applier>,
+    sources: ChainDataSources,
+    applier: Arc<dyn BlockApplier>,
     machine: SyncMachine,
     state_syncer: Option<StateSyncer>,
     /// Holds at most one task.
@@ -377,7 +377,7 @@ impl SyncRunner {
         mut committed: watch::Receiver<Height>,
         mut height_seen: watch::Receiver<Height>,
         shutdown: CancellationToken,
-    ) -> Result<(), SyncFatal> {
+    ) -> Result<(), FatalSyncError> {
         let mut ticker = tokio::time::interval(TICK_INTERVAL);
         ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
 
@@ -391,7 +391,7 @@ impl SyncRunner {
                 () = shutdown.cancelled() => break,
                 Some(joined) = self.apply_task.join_next() => match joined {
                     Ok(result) => input_from_apply_result(result)?,
-                    Err(error) => return Err(SyncFatal::Panic(error)),
+                    Err(error) => return Err(FatalSyncError::Panic(error)),
                 },
                 Some(joined) = self.block_requests.join_next() => match joined {
                     Ok((id, Ok(blocks))) => SyncInput::Answer(id, blocks),
@@ -399,13 +399,13 @@ impl SyncRunner {
                         tracing::debug!(%error, "a sync request has no answer");
                         SyncInput::RequestFailed(id)
                     }
-                    Err(error) => return Err(SyncFatal::Panic(error)),
+                    Err(error) => return Err(FatalSyncError::Panic(error)),
                 },
                 // A requested status arrives through `inputs`, so the task has no result.
                 Some(_) = self.status_requests.join_next() => continue,
                 Some(joined) = self.state_sync_task.join_next() => match joined {
                     Ok(outcome) => SyncInput::StateSyncEnded(outcome),
-                    Err(error) => return Err(SyncFatal::Panic(error)),
+                    Err(error) => return Err(FatalSyncError::Panic(error)),
                 },
                 Ok(()) = committed.changed() => SyncInput::Committed(*committed.borrow_and_update()),
                 Ok(()) = height_seen.changed() => SyncInput::LaterHeightSeen(*height_seen.borrow_and_update()),
@@ -417,14 +417,14 @@ impl SyncRunner {
 
         // Wait for state sync, which reacts to the shutdown by saving what it has downloaded.
         if let Some(Err(error)) = self.state_sync_task.join_next().await {
-            return Err(SyncFatal::Panic(error));
+            return Err(FatalSyncError::Panic(error));
         }
 
         // Wait for the batch that is being applied. Its thread cannot be stopped, and the store is
         // closed once this task has ended.
         match self.apply_task.join_next().await {
             Some(Ok(result)) => input_from_apply_result(result).map(|_| ()),
-            Some(Err(error)) => Err(SyncFatal::Panic(error)),
+            Some(Err(error)) => Err(FatalSyncError::Panic(error)),
             None => Ok(()),
         }
     }
@@ -489,7 +489,7 @@ impl SyncRunner {
             if published.is_syncing != status.is_syncing {
                 tracing::info!(
                     tip = status.tip.0,
-                    target = status.target.0,
+                    target = status.highest_peer_height.0,
                     syncing = status.is_syncing,
                     "sync"
                 );
@@ -506,7 +506,9 @@ impl SyncRunner {
 ///
 /// # Errors
 /// If the batch failed through no fault of the peer that sent it.
-fn input_from_apply_result(result: Result<Height, ApplyError>) -> Result<SyncInput, SyncFatal> {
+fn input_from_apply_result(
+    result: Result<Height, ApplyError>,
+) -> Result<SyncInput, FatalSyncError> {
     match result {
         Ok(tip) => Ok(SyncInput::BatchApplied {
             tip,

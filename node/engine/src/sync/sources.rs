@@ -1,6 +1,6 @@
 //! The sources from which a node gets blocks, receipts and state.
 //!
-//! A [`Source`] is a peer, an upstream of a follower, or a reader of stored history. Block sync,
+//! A [`ChainDataSource`] is a peer, an upstream of a follower, or a reader of stored history. Block sync,
 //! state sync, backfill and repair use all kinds alike, and verify every answer themselves.
 
 use std::{collections::BTreeMap, fmt, pin::Pin, sync::Arc, time::Duration};
@@ -31,7 +31,7 @@ pub enum SourceError {
 }
 
 /// Provides parts of the chain. Answers are unverified, and may hold less than was requested.
-pub trait Source: fmt::Display + Send + Sync {
+pub trait ChainDataSource: fmt::Display + Send + Sync {
     /// Returns the key of the source, if it is a peer.
     fn peer(&self) -> Option<PublicKey> {
         None
@@ -66,9 +66,9 @@ pub trait Source: fmt::Display + Send + Sync {
 
 /// A source, with the blocks that it offers.
 #[derive(Clone)]
-pub struct SourceOffer {
+pub struct SourceWithBlocks {
     /// The source to ask.
-    pub source: Arc<dyn Source>,
+    pub source: Arc<dyn ChainDataSource>,
     /// The blocks that the source holds, by its own unverified report.
     pub held_blocks: BlockRanges,
 }
@@ -77,7 +77,7 @@ pub struct SourceOffer {
 #[derive(Clone)]
 pub struct UpstreamOffer {
     /// The source to ask.
-    pub source: Arc<dyn Source>,
+    pub source: Arc<dyn ChainDataSource>,
     /// The oldest block and the epoch that the upstream reports. `None` while the upstream is
     /// unavailable.
     pub oldest_and_epoch: Option<(Height, Epoch)>,
@@ -85,14 +85,14 @@ pub struct UpstreamOffer {
 
 /// All sources of a node. Clones share them.
 #[derive(Clone)]
-pub struct Sources {
+pub struct ChainDataSources {
     network: Network,
     /// The readers of stored history.
-    stored_history: watch::Sender<Vec<SourceOffer>>,
+    stored_history: watch::Sender<Vec<SourceWithBlocks>>,
     upstreams: watch::Sender<BTreeMap<PublicKey, UpstreamOffer>>,
 }
 
-impl Sources {
+impl ChainDataSources {
     /// Creates a set of sources that has only the peers of `network`.
     pub fn new(network: Network) -> Self {
         Self {
@@ -103,7 +103,7 @@ impl Sources {
     }
 
     /// Replaces the readers of [stored history](axolotl_chain::stored).
-    pub fn set_stored_history(&self, offers: Vec<SourceOffer>) {
+    pub fn set_stored_history(&self, offers: Vec<SourceWithBlocks>) {
         self.stored_history.send_replace(offers);
     }
 
@@ -115,7 +115,7 @@ impl Sources {
     }
 
     /// Returns the upstream with this key, or else the peer with this key, as a source.
-    pub fn peer(&self, key: PublicKey) -> Arc<dyn Source> {
+    pub fn peer(&self, key: PublicKey) -> Arc<dyn ChainDataSource> {
         if let Some(upstream) = self.upstreams.borrow().get(&key) {
             return Arc::clone(&upstream.source);
         }
@@ -125,7 +125,7 @@ impl Sources {
     }
 
     /// Returns the sources that are available now: peers, then upstreams, then stored history.
-    pub fn offers(&self) -> Vec<SourceOffer> {
+    pub fn offers(&self) -> Vec<SourceWithBlocks> {
         let peers = self.network.peers();
         let stored_offers = self.stored_history.borrow().clone();
         let upstreams = self.upstreams.borrow().clone();
@@ -137,7 +137,7 @@ impl Sources {
         let mut offers = Vec::new();
         for peer in peers.iter().filter(|peer| peer.connected) {
             if let Some(status) = &peer.status {
-                offers.push(SourceOffer {
+                offers.push(SourceWithBlocks {
                     source: self.peer(peer.key),
                     held_blocks: blocks_from(status.oldest),
                 });
@@ -145,7 +145,7 @@ impl Sources {
         }
         for upstream in upstreams.into_values() {
             if let Some((oldest, _epoch)) = upstream.oldest_and_epoch {
-                offers.push(SourceOffer {
+                offers.push(SourceWithBlocks {
                     source: upstream.source,
                     held_blocks: blocks_from(oldest),
                 });
@@ -215,14 +215,14 @@ impl fmt::Display for PeerSource {
     }
 }
 
-/// Converts the future of a network request into the future that a [`Source`] returns.
+/// Converts the future of a network request into the future that a [`ChainDataSource`] returns.
 pub(crate) fn into_source_future<'a, T>(
     request: impl Future<Output = Result<T, RequestError>> + Send + 'a,
 ) -> SourceFuture<'a, T> {
     Box::pin(async { Ok(request.await?) })
 }
 
-impl Source for PeerSource {
+impl ChainDataSource for PeerSource {
     fn peer(&self) -> Option<PublicKey> {
         Some(self.key)
     }

@@ -24,8 +24,8 @@ use std::{
 
 use alloy_primitives::Bytes;
 use axolotl_chain::{
-    Chain, EpochPrecheck, EpochWalk, Lineage, RawBlock, SnapshotAnswer, SnapshotRequest,
-    StateSyncDownload, StateSyncFault, StateSyncRequester, UnfinishedStateSync, serve_snapshot,
+    Chain, EpochPrecheck, EpochWalk, RawBlock, SnapshotAnswer, SnapshotRequest, StateSyncDownload,
+    StateSyncFault, StateSyncPriority, TrustedBlockDescendant, UnfinishedStateSync, serve_snapshot,
 };
 use axolotl_common::{Epoch, Height, Origin, PublicKey};
 use axolotl_ledger::snapshot::{PartCheck, Progress, VerifiedPart};
@@ -39,7 +39,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use self::session::StateSyncSession;
-use super::{SourceError, Sources, trust::StateSyncTrust};
+use super::{ChainDataSources, SourceError, trust::StateSyncTrust};
 use crate::engine::Engine;
 
 /// Limit on the parts that are being requested or verified, each on its own thread. A peer serves
@@ -199,7 +199,7 @@ impl StateSyncer {
     /// If `shutdown` is cancelled, saves what has been downloaded and returns.
     pub(super) async fn run(
         self,
-        sources: Sources,
+        sources: ChainDataSources,
         peers: Vec<PublicKey>,
         progress: watch::Sender<Option<Progress>>,
         shutdown: CancellationToken,
@@ -356,7 +356,7 @@ impl StateSyncer {
             // The peer has pruned the block, so there is nothing to compare.
             return Ok(());
         };
-        if !Lineage::new(own_height, own_head.hash).ends_with(&peer_block.block) {
+        if !TrustedBlockDescendant::new(own_height, own_head.hash).ends_with(&peer_block.block) {
             return Err(StateSyncFault::ConflictingBlock(own_height).into());
         }
         Ok(())
@@ -385,7 +385,7 @@ impl StateSyncer {
             return Err(StateSyncAttemptError::BelowTrustedBlock(trusted.height));
         }
 
-        let mut lineage = Lineage::new(trusted.height, trusted.hash);
+        let mut lineage = TrustedBlockDescendant::new(trusted.height, trusted.hash);
         let mut speed = PeerSpeedMonitor::start(session);
         while lineage.height() < served_height {
             speed.check(session)?;
@@ -460,8 +460,8 @@ impl StateSyncer {
             return Err(StateSyncAttemptError::VerificationOrStorage(
                 StateSyncFault::OldEpoch {
                     height: served_height,
-                    found: proven_epoch,
-                    trusted: trusted_epoch,
+                    block_epoch: proven_epoch,
+                    newest_known_epoch: trusted_epoch,
                 },
             ));
         }
@@ -490,7 +490,7 @@ impl StateSyncer {
 /// Returns the peers to ask for their state, in order. The peer of an interrupted download is
 /// added if it connects in time: after a restart, it may connect a moment later than the others.
 async fn peers_to_try(
-    sources: &Sources,
+    sources: &ChainDataSources,
     mut peers: Vec<PublicKey>,
     unfinished: Option<&UnfinishedStateSync>,
 ) -> Vec<PublicKey> {
@@ -626,7 +626,7 @@ async fn fetch_part(
     check: PartCheck,
 ) -> Result<VerifiedPart, StateSyncAttemptError> {
     let request = SnapshotRequest::Part {
-        head: served_height,
+        target_height: served_height,
         part: check.request().clone(),
     };
     let SnapshotAnswer::Part(part) = session.request(&request).await? else {
@@ -645,7 +645,7 @@ async fn save_download(mut download: StateSyncDownload) -> Result<(), StateSyncA
 
 /// Returns the encoded answer to a peer's encoded state sync request, or `None` if the peer has to
 /// ask elsewhere.
-pub fn serve(chain: &Chain, request: &[u8], requester: StateSyncRequester) -> Option<Bytes> {
+pub fn serve(chain: &Chain, request: &[u8], requester: StateSyncPriority) -> Option<Bytes> {
     let request = SnapshotRequest::try_from_slice(request).ok()?;
     match serve_snapshot(chain, &request, requester) {
         Ok(Some(answer)) => {

@@ -11,7 +11,7 @@ pub struct SyncStatus {
     /// Height of this node's chain.
     pub tip: Height,
     /// Highest height that a peer reports, ignoring peers in back-off. Never below `tip`.
-    pub target: Height,
+    pub highest_peer_height: Height,
     /// Whether the node is fetching blocks, is running state sync, or still has no state.
     pub is_syncing: bool,
     /// Number of peers whose height is known.
@@ -26,6 +26,6 @@ impl SyncStatus {
     pub fn is_caught_up(&self) -> bool {
         self.peer_count > 0
             && !self.is_syncing
-            && self.target.0 - self.tip.0 < IMMEDIATE_FETCH_LAG_BLOCKS
+            && self.highest_peer_height.0 - self.tip.0 < IMMEDIATE_FETCH_LAG_BLOCKS
     }
 }

@@ -9,7 +9,7 @@ use axolotl_ledger::Tx;
 use axolotl_txpool::TxPoolError;
 use tokio::sync::mpsc;
 
-use super::Transactions;
+use super::TransactionGossip;
 use crate::inbox_budget::{InboxBudget, InboxReservation};
 
 /// Limit on the transactions that wait for a retry. Further ones are dropped here, but the nodes to
@@ -25,19 +25,19 @@ const RETRY_DELAYS: [Duration; 3] = [
     Duration::from_secs(1),
 ];
 
-/// The receiving end of [`EarlyTxQueue`].
-pub(super) type EarlyTxReceiver = mpsc::Receiver<(Tx, InboxReservation)>;
+/// The receiving end of [`TxRetryQueue`].
+pub(super) type RetryQueueReceiver = mpsc::Receiver<(Tx, InboxReservation)>;
 
 /// The sending end of the queue of transactions to retry.
 #[derive(Clone)]
-pub(super) struct EarlyTxQueue {
+pub(super) struct TxRetryQueue {
     queue: mpsc::Sender<(Tx, InboxReservation)>,
     budget: InboxBudget,
 }
 
-impl EarlyTxQueue {
+impl TxRetryQueue {
     /// Creates the queue, and returns both of its ends.
-    pub(super) fn new() -> (Self, EarlyTxReceiver) {
+    pub(super) fn new() -> (Self, RetryQueueReceiver) {
         let (queue, receiver) = mpsc::channel(QUEUE_CAPACITY);
         let budget = InboxBudget::new(MAX_QUEUED_BYTES);
         (Self { queue, budget }, receiver)
@@ -66,7 +66,7 @@ fn is_worth_retrying(refusal: &TxPoolError) -> bool {
 }
 
 /// Retries the queued transactions, and drops those that the pool still refuses at the last retry.
-pub(super) async fn retry(handle: Transactions, mut queue: EarlyTxReceiver) {
+pub(super) async fn retry(handle: TransactionGossip, mut queue: RetryQueueReceiver) {
     let mut batch = Vec::new();
     while queue.recv_many(&mut batch, QUEUE_CAPACITY).await > 0 {
         for delay in RETRY_DELAYS {

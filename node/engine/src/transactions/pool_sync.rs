@@ -13,7 +13,7 @@ use axolotl_network::{BlocksReply, Fault};
 use axolotl_txpool::DropReason;
 use tokio::time::{error::Elapsed, timeout};
 
-use super::{PeerBatchOutcome, Transactions};
+use super::{PeerBatchOutcome, TransactionGossip};
 use crate::sync::{SourceError, into_source_future, retry_while_declined};
 
 /// Limit on the transactions in a page.
@@ -65,7 +65,7 @@ pub enum PoolSyncError {
 }
 
 /// Answers a peer's request for a page. A malformed request gets an empty answer.
-pub fn serve(handle: &Transactions, request: &[u8], reply: BlocksReply) {
+pub fn serve(handle: &TransactionGossip, request: &[u8], reply: BlocksReply) {
     let page = alloy_rlp::decode_exact(request)
         .ok()
         .map(|cursor| page_at(handle, cursor));
@@ -73,7 +73,10 @@ pub fn serve(handle: &Transactions, request: &[u8], reply: BlocksReply) {
 }
 
 /// Returns the page of this node's pool that starts at a cursor.
-fn page_at(handle: &Transactions, PoolPageCursor { sender, nonce }: PoolPageCursor) -> PoolPage {
+fn page_at(
+    handle: &TransactionGossip,
+    PoolPageCursor { sender, nonce }: PoolPageCursor,
+) -> PoolPage {
     // Read one more transaction than fits, to learn where the next page starts.
     let candidates = handle
         .txpool
@@ -108,7 +111,7 @@ fn page_at(handle: &Transactions, PoolPageCursor { sender, nonce }: PoolPageCurs
 /// # Errors
 /// If the pool was not fetched completely. The transactions that have arrived stay in the pool.
 pub async fn fetch_pool(
-    handle: &Transactions,
+    handle: &TransactionGossip,
     peer: PublicKey,
     is_peer_leaving: bool,
 ) -> Result<(), PoolSyncError> {
@@ -123,7 +126,7 @@ pub async fn fetch_pool(
 
 /// Fetches one page after another, and adds each to the pool.
 async fn fetch_all_pages(
-    handle: &Transactions,
+    handle: &TransactionGossip,
     peer: PublicKey,
     is_peer_leaving: bool,
 ) -> Result<(), PoolSyncError> {
@@ -146,7 +149,7 @@ async fn fetch_all_pages(
 /// Fetches a page, and waits until this node has the state against which to check the page.
 /// Returns `None` if the peer runs a release that does not serve its pool.
 async fn fetch_page(
-    handle: &Transactions,
+    handle: &TransactionGossip,
     peer: PublicKey,
     cursor: PoolPageCursor,
 ) -> Result<Option<PoolPage>, PoolSyncError> {
@@ -182,7 +185,7 @@ fn decode_page(encoded: &[u8]) -> Option<PoolPage> {
 /// Adds the transactions of a page to the pool. If the peer is leaving, the new ones are treated as
 /// if this node's own clients had submitted them.
 fn add_page_to_pool(
-    handle: &Transactions,
+    handle: &TransactionGossip,
     mut transactions: Vec<Bytes>,
     is_peer_leaving: bool,
 ) -> Result<(), PoolSyncError> {

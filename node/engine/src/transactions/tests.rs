@@ -14,7 +14,7 @@ fn call(from: u8, nonce: u64) -> Call {
     Call::transfer(from, nonce, signer(0).address(), 1)
 }
 
-async fn start(directory: &std::path::Path) -> (Transactions, TransactionTasks) {
+async fn start(directory: &std::path::Path) -> (TransactionGossip, TransactionTasks) {
     let chain = open(directory, StorageOptions::default());
     let txpool = TxPool::new(Arc::clone(chain.spec()), TxPoolLimits::default());
     let config = NetworkConfig {
@@ -176,7 +176,7 @@ fn journaled_transactions_are_readmitted_deferred_or_refused_by_the_next_blocks_
         transactions: kept.map(Arc::clone).to_vec(),
         ..Recovered::default()
     };
-    let mut readmission = Readmission::begin(&chain, &txpool, recovered);
+    let mut readmission = JournalReadmission::begin(&chain, &txpool, recovered);
     let in_pool = |tx: &Tx| txpool.contains(&tx.hash());
     assert!(in_pool(&good) && in_pool(&heavy) && in_pool(&dearer) && in_pool(&ahead));
     assert!(!in_pool(&mined) && !in_pool(&cheap) && !in_pool(&replaced) && !in_pool(&aside));

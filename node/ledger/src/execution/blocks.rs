@@ -402,7 +402,7 @@ impl<'a> Run<'a> {
         }
         Transaction::check_size(tx.raw(), self.params.max_transaction_bytes)
             .map_err(EvmRejection::Transaction)?;
-        if self.params.permissions {
+        if self.params.requires_account_roles {
             permit(&mut self.evm, tx.sender(), tx.is_create())?;
         }
         begin_transaction(&mut self.evm);

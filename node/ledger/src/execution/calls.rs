@@ -92,7 +92,7 @@ pub fn estimate_gas(
     }
     high = high.min(gas_cap);
     // The transaction would be refused, or fail. A caller that names no account does not know yet who will send.
-    if session.rules.params.permissions && !request.from.is_zero() {
+    if session.rules.params.requires_account_roles && !request.from.is_zero() {
         permit(&mut session.evm, request.from, request.to.is_none())
             .map_err(|refusal| refused(refusal, high))?;
     }

@@ -3,11 +3,11 @@
 use alloy_primitives::Bytes;
 use axolotl_common::{
     Epoch, Height, SignedRecord, ValidatorSet,
-    membership::{MAX_RECORD_BYTES, PlannedFault, RecordKind, check_planned},
+    membership::{MAX_RECORD_BYTES, PlannedRecordFault, RecordKind, check_planned},
     owners::check_consent,
     recovery::{
-        DraftError, RestartFault, check_acknowledgements, check_governing_acknowledgements,
-        check_restart,
+        ChainRestartFault, RecoveryDraftError, check_acknowledgements,
+        check_governing_acknowledgements, check_restart,
     },
 };
 
@@ -59,7 +59,7 @@ pub enum RequestFault {
     NoRecord,
     /// No block may carry the record as a planned one.
     #[error(transparent)]
-    Planned(#[from] PlannedFault),
+    Planned(#[from] PlannedRecordFault),
     /// The first block of a recovered epoch carries nothing.
     #[error("the first block of epoch {0} lacks its record")]
     Missing(Epoch),
@@ -74,13 +74,13 @@ pub enum RequestFault {
     Signature,
     /// Too few nodes have staged the record.
     #[error(transparent)]
-    Acknowledgements(#[from] DraftError),
+    Acknowledgements(#[from] RecoveryDraftError),
     /// A forced record lacks the approvals of the owners.
     #[error("too few owners accepted data loss in epoch {0}")]
     LossNotAccepted(Epoch),
     /// The record of a restart is refused.
     #[error(transparent)]
-    Restart(#[from] RestartFault),
+    Restart(#[from] ChainRestartFault),
 }
 
 fn decode(spec: &ChainSpec, request: &[u8]) -> Result<SignedRecord, RequestFault> {
@@ -101,7 +101,7 @@ fn check_authority(
     due: &DueRecord<'_>,
     signed: &SignedRecord,
 ) -> Result<(), RequestFault> {
-    if spec.authorities.genesis_key.is_none() {
+    if spec.authorities.first_authority_key.is_none() {
         return Err(RequestFault::FixedMembership);
     }
     let mut sets = [due.succeeded].into_iter().chain(due.adopting);
@@ -146,7 +146,7 @@ fn check_due(
     match signed.record.kind {
         RecordKind::Restart => {
             check_restart(&spec.chain, &spec.authorities, &signed)?;
-            check_consent(&spec.chain, due.succeeded, &signed).map_err(RestartFault::from)?;
+            check_consent(&spec.chain, due.succeeded, &signed).map_err(ChainRestartFault::from)?;
         }
         _ => check_acknowledgements(&spec.chain, &signed, due.succeeded)?,
     }
@@ -160,10 +160,10 @@ fn check_due(
         .record
         .handover
         .iter()
-        .flat_map(|handover| &handover.statements);
+        .flat_map(|handover| &handover.seal_statements);
     let mut locks = statements.filter_map(|signed| signed.statement.lock.as_ref());
     if due.succeeded.ownership().is_some()
-        && locks.all(|lock| lock.carries != Some(epoch))
+        && locks.all(|lock| lock.carried_record_epoch != Some(epoch))
         && !spec
             .authorities
             .has_data_loss_consent(&spec.chain, &signed, due.succeeded)

@@ -3,9 +3,9 @@
 use alloy_consensus::Header;
 use alloy_primitives::{Address, Bytes, U256, keccak256};
 use axolotl_common::{
-    ChainParams, Decision, Fork, ForkSchedule, Height, ParamsSchedule, SignedRecord,
-    membership::{PlannedFault, RecordKind},
-    params::{AccountAddress, Administrators, FixedParams, ParamsFault, ParamsUpdate},
+    ApprovableDecision, ChainParams, Fork, ForkSchedule, Height, ParamsSchedule, SignedRecord,
+    membership::{PlannedRecordFault, RecordKind},
+    params::{AccountAddress, AdministratorChanges, GenesisOnlyParams, ParamsFault, ParamsUpdate},
 };
 
 use super::ExecutionError;
@@ -55,7 +55,8 @@ impl Schedules {
         let params = params_schedule(spec, state)?;
         Ok(Self {
             forks: fork_schedule(state)?,
-            is_replaceable: params.newest().permissions && administrators_are_replaceable(state)?,
+            is_replaceable: params.newest().requires_account_roles
+                && administrators_are_replaceable(state)?,
             params,
         })
     }
@@ -80,7 +81,7 @@ impl Schedules {
         spec: &ChainSpec,
         height: u64,
         requests: &[Bytes],
-    ) -> Result<Vec<SystemWrite>, PlannedFault> {
+    ) -> Result<Vec<SystemWrite>, PlannedRecordFault> {
         let Some(signed) = requests.iter().find_map(|request| decode_record(request)) else {
             return Ok(Vec::new());
         };
@@ -93,9 +94,11 @@ impl Schedules {
                 vec![SystemWrite::schedule(vec![forks::to_slot(&above)])]
             }
             RecordKind::Params(change) => {
-                let above =
-                    self.params
-                        .with_change(change, height, &FixedParams::from(&spec.genesis))?;
+                let above = self.params.with_change(
+                    change,
+                    height,
+                    &GenesisOnlyParams::from(&spec.genesis),
+                )?;
                 let values = change.request().map(|request| &request.values);
                 // Owners have approved any parameter record that is valid.
                 let is_approved = values.is_some_and(|values| values.administrators.is_some())
@@ -123,7 +126,7 @@ fn has_offline_approval(spec: &ChainSpec, signed: &SignedRecord) -> bool {
     let hash = signed.record.hash(&spec.chain);
     spec.authorities.offline_keys_approve(
         &spec.chain,
-        &Decision::Record { hash },
+        &ApprovableDecision::Record { hash },
         &signed.approvals,
     ) == Some(true)
 }
@@ -144,7 +147,7 @@ impl SystemWrite {
         }
     }
 
-    fn roles(roles: &Administrators, is_replaceable: bool) -> Self {
+    fn roles(roles: &AdministratorChanges, is_replaceable: bool) -> Self {
         let slot = |account: &AccountAddress, role: Role| {
             (U256::from_be_slice(&account.0), U256::from(role as u8))
         };

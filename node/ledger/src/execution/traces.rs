@@ -357,7 +357,7 @@ impl<'a> Replay<'a> {
             evm,
             base_fee: header.base_fee_per_gas.unwrap_or_default(),
             block_hash,
-            has_permissions: rules.params.permissions,
+            has_permissions: rules.params.requires_account_roles,
             next: 0,
         })
     }

@@ -9,7 +9,10 @@ fn a_slot_holds_a_schedule() {
     };
     for next in [None, Some(next)] {
         let in_force = Fork::OSAKA;
-        let schedule = ForkSchedule { in_force, next };
+        let schedule = ForkSchedule {
+            in_force,
+            next_activation: next,
+        };
         assert_eq!(of_slot(to_slot(&schedule).1), schedule);
     }
 }

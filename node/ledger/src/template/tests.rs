@@ -185,7 +185,7 @@ fn a_chain_of_an_earlier_release_keeps_its_genesis_and_its_template() {
         assert_eq!(file.differences(&chain.genesis), []);
     }
     assert_eq!(
-        read(&with("config.chainId", json!(1))).differences(&old.genesis)[0].field,
+        read(&with("config.chainId", json!(1))).differences(&old.genesis)[0].field_path,
         "config.chainId"
     );
     let warnings: Vec<String> = findings_in(old.genesis.value())

@@ -1,7 +1,7 @@
 use axolotl_common::{
     CommitCertificate, EpochRecord, KeyPair, Member, NodeId, PublicKey, Round, Signature, VolumeId,
     membership::RecordKind,
-    recovery::{Acknowledgement, Ballot, Handover, RegistryStart, StartId},
+    recovery::{Ballot, DraftAcknowledgement, EpochHandover, RegistryStart, StartId},
 };
 use libp2p::request_response::Codec;
 use proptest::prelude::*;
@@ -12,7 +12,7 @@ fn status() -> PeerStatus {
     PeerStatus {
         chain: ChainRef {
             id: ChainId(1337),
-            genesis: Hash([1; 32]),
+            genesis_hash: Hash([1; 32]),
         },
         height: Height(300),
         oldest: Height(1),
@@ -31,7 +31,7 @@ fn block(height: u64) -> SyncBlock {
     SyncBlock {
         records: Vec::new(),
         block: Bytes::from(vec![5; 3]),
-        proof: BlockProof::Certificate(CommitCertificate {
+        proof: FinalityProof::Certificate(CommitCertificate {
             epoch: Epoch(1),
             height: Height(height),
             round: Round(2),
@@ -46,7 +46,7 @@ fn record() -> SignedRecord {
     let (authority, member) = (KeyPair::from_seed(&[4; 32]), KeyPair::from_seed(&[5; 32]));
     let ballot = Ballot {
         start: RegistryStart {
-            counter: 3,
+            start_number: 3,
             id: StartId([1; 16]),
         },
         attempt: 2,
@@ -54,7 +54,7 @@ fn record() -> SignedRecord {
     let record = EpochRecord {
         number: Epoch(9),
         kind: RecordKind::Recovery,
-        succeeds: Hash([8; 32]),
+        predecessor_hash: Hash([8; 32]),
         members: vec![Member {
             node_id: NodeId::numbered(5),
             public_key: member.public(),
@@ -62,18 +62,18 @@ fn record() -> SignedRecord {
         }],
         base_height: Height(7),
         expiry_height: None,
-        handover: Some(Box::new(Handover {
+        handover: Some(Box::new(EpochHandover {
             ballot,
-            statements: Vec::new(),
-            base: Hash([6; 32]),
-            adopted: true,
+            seal_statements: Vec::new(),
+            base_block_hash: Hash([6; 32]),
+            is_base_adopted: true,
         })),
         ownership: None,
     };
     let chain = status().chain;
     let draft = record.hash(&chain);
     let mut signed = record.sign(&chain, &authority);
-    signed.acknowledgements = vec![Acknowledgement::new(&chain, ballot, &draft, &member)];
+    signed.acknowledgements = vec![DraftAcknowledgement::new(&chain, ballot, &draft, &member)];
     signed
 }
 
@@ -82,7 +82,7 @@ fn adopted() -> SyncBlock {
     SyncBlock {
         records: vec![record(), record()],
         block: Bytes::from(vec![5; 3]),
-        proof: BlockProof::Record(Box::new(record())),
+        proof: FinalityProof::Record(Box::new(record())),
     }
 }
 
@@ -484,17 +484,17 @@ proptest! {
     /// A flipped bit is rejected or gives another value, and never causes a panic.
     #[test]
     fn damaged_records_never_pass_for_whole(at in any::<prop::sample::Index>(), bit in 0..8u8) {
-        let proof = BlockProof::Record(Box::new(record()));
+        let proof = FinalityProof::Record(Box::new(record()));
         let mut bytes = borsh::to_vec(&proof).unwrap();
         let at = at.index(bytes.len());
         bytes[at] ^= 1 << bit;
-        prop_assert_ne!(borsh::from_slice::<BlockProof>(&bytes).ok(), Some(proof));
+        prop_assert_ne!(borsh::from_slice::<FinalityProof>(&bytes).ok(), Some(proof));
     }
 
     #[test]
     fn garbage_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
         let _ = decode_transactions(&bytes, 1_000, 100);
-        let _ = borsh::from_slice::<BlockProof>(&bytes);
+        let _ = borsh::from_slice::<FinalityProof>(&bytes);
         let _ = borsh::from_slice::<SignedRecord>(&bytes);
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(async {

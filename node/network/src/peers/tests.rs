@@ -25,7 +25,7 @@ fn status() -> PeerStatus {
     PeerStatus {
         chain: ChainRef {
             id: ChainId(1),
-            genesis: Hash([0; 32]),
+            genesis_hash: Hash([0; 32]),
         },
         height: Height(0),
         oldest: Height(1),

@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use axolotl_common::{BlockProof, CommitCertificate, Round, Signature};
+use axolotl_common::{CommitCertificate, FinalityProof, Round, Signature};
 
 use super::*;
 
@@ -234,7 +234,7 @@ async fn the_largest_messages_pass() {
     let block = SyncBlock {
         records: Vec::new(),
         block: Bytes::from(vec![8; MAX_BLOCK_BYTES]),
-        proof: BlockProof::Certificate(CommitCertificate {
+        proof: FinalityProof::Certificate(CommitCertificate {
             epoch: Epoch(0),
             height: Height(5),
             round: Round(0),

@@ -105,7 +105,7 @@ impl Search {
             usize::MAX,
         )?;
         if !covers(&found, &blocks) {
-            return Err(not_indexed(found.complete_from));
+            return Err(not_indexed(found.complete_from_height));
         }
         let (mut txs, mut receipts) = (rpc.answer(), rpc.answer());
         for places in found.positions.chunk_by(|a, b| a.0 == b.0) {
@@ -128,7 +128,7 @@ impl Search {
 
 /// Returns whether the index was complete for these blocks.
 fn covers(found: &AddressTransactions, blocks: &Range<u64>) -> bool {
-    blocks.is_empty() || found.complete_from.0 <= blocks.start
+    blocks.is_empty() || found.complete_from_height.0 <= blocks.start
 }
 
 /// Appends some transactions of one block to a list, and their receipts to another.

@@ -126,8 +126,8 @@ fn sent_by_index(
     }
     // Without a transaction with a lower nonce, the wanted one may lie below the index.
     let index = in_blocks(rpc, &sender, open.clone(), Order::OldestFirst, 0)?;
-    match index.complete_from.0 > open.start {
-        true => Err(not_indexed(index.complete_from)),
+    match index.complete_from_height.0 > open.start {
+        true => Err(not_indexed(index.complete_from_height)),
         false => Ok(None),
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use axolotl_chain::{BlockFeed, verify_snapshot};
 use axolotl_common::{
     Hash, Height, KeyPair, Signature,
-    registry_api::{Notice, SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER, SnapshotTicket},
+    registry_api::{Notice, SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER, SnapshotReadTicket},
 };
 use axolotl_service::http_client;
 use reqwest::Response;
@@ -24,34 +24,34 @@ pub(super) fn authority() -> KeyPair {
     KeyPair::from_seed(&[9; 32])
 }
 
-fn signed(ticket: SnapshotTicket, key: &KeyPair) -> SnapshotTicket {
+fn signed(ticket: SnapshotReadTicket, key: &KeyPair) -> SnapshotReadTicket {
     let signature = key.sign(&ticket.sign_bytes());
-    SnapshotTicket {
+    SnapshotReadTicket {
         signature,
         ..ticket
     }
 }
 
 /// Returns a valid ticket for a node.
-fn ticket(fixture: &Fixture) -> SnapshotTicket {
+fn ticket(fixture: &Fixture) -> SnapshotReadTicket {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-    let ticket = SnapshotTicket {
-        genesis: fixture.context.chain.spec().chain.genesis,
+    let ticket = SnapshotReadTicket {
+        genesis_hash: fixture.context.chain.spec().chain.genesis_hash,
         node: fixture.validator.public(),
         issued_ms: now.as_millis() as u64,
-        blocks: true,
-        cpu_percent: 100,
+        includes_old_blocks: true,
+        max_cpu_percent: 100,
         appointment: None,
         signature: Signature::MISSING,
     };
     signed(ticket, &authority())
 }
 
-async fn ask(server: &Server, ticket: Option<&SnapshotTicket>) -> Response {
+async fn ask(server: &Server, ticket: Option<&SnapshotReadTicket>) -> Response {
     ask_at(server, SNAPSHOT_PATH, ticket).await
 }
 
-async fn ask_at(server: &Server, path: &str, ticket: Option<&SnapshotTicket>) -> Response {
+async fn ask_at(server: &Server, path: &str, ticket: Option<&SnapshotReadTicket>) -> Response {
     let client = http_client::builder().no_proxy().build().unwrap();
     let request = client.get(format!("http://{}{path}", server.address));
     let json = serde_json::to_string(&ticket).unwrap();
@@ -59,7 +59,7 @@ async fn ask_at(server: &Server, path: &str, ticket: Option<&SnapshotTicket>) ->
     request.bearer_auth(TOKEN).send().await.unwrap()
 }
 
-async fn refusal(server: &Server, ticket: Option<&SnapshotTicket>) -> String {
+async fn refusal(server: &Server, ticket: Option<&SnapshotReadTicket>) -> String {
     let response = ask(server, ticket).await;
     assert!(!response.status().is_success(), "{ticket:?}");
     response.json::<Notice>().await.unwrap().code
@@ -73,23 +73,23 @@ async fn only_a_fresh_ticket_of_the_authority_gets_the_chain_up_to_its_head() {
         fixture.mine();
     }
     let (chain, valid) = (fixture.context.chain.clone(), ticket(&fixture));
-    assert_eq!(chain.stats().checkpoint, 0);
+    assert_eq!(chain.stats().checkpoint_height, 0);
     let server = Server::of(fixture);
 
     let stranger = KeyPair::from_seed(&[8; 32]);
-    let changed = |change: &dyn Fn(&mut SnapshotTicket)| {
+    let changed = |change: &dyn Fn(&mut SnapshotReadTicket)| {
         let mut ticket = valid.clone();
         change(&mut ticket);
         ticket
     };
-    let resigned = |change: &dyn Fn(&mut SnapshotTicket)| signed(changed(change), &authority());
+    let resigned = |change: &dyn Fn(&mut SnapshotReadTicket)| signed(changed(change), &authority());
     assert_eq!(refusal(&server, None).await, "no_ticket");
     for (ticket, code) in [
         (signed(valid.clone(), &stranger), "no_ticket"),
-        (changed(&|t| t.cpu_percent = 99), "no_ticket"),
+        (changed(&|t| t.max_cpu_percent = 99), "no_ticket"),
         (changed(&|t| t.issued_ms += 1), "no_ticket"),
         (resigned(&|t| t.node = stranger.public()), "no_ticket"),
-        (resigned(&|t| t.genesis = Hash([7; 32])), "no_ticket"),
+        (resigned(&|t| t.genesis_hash = Hash([7; 32])), "no_ticket"),
         (resigned(&|t| t.issued_ms -= 600_000), "stale_ticket"),
         (resigned(&|t| t.issued_ms += 600_000), "stale_ticket"),
     ] {
@@ -99,14 +99,14 @@ async fn only_a_fresh_ticket_of_the_authority_gets_the_chain_up_to_its_head() {
     let file = ask(&server, Some(&valid)).await.bytes().await.unwrap();
     let contents = verify_snapshot(chain.spec(), &mut &file[..]).unwrap();
     assert_eq!(contents.block, chain.head().hash);
-    assert_eq!(contents.older_blocks, 2);
+    assert_eq!(contents.older_block_count, 2);
     assert_eq!(refusal(&server, Some(&valid)).await, "stale_ticket");
 
-    let state_only = resigned(&|t| (t.issued_ms, t.blocks) = (t.issued_ms + 1, false));
+    let state_only = resigned(&|t| (t.issued_ms, t.includes_old_blocks) = (t.issued_ms + 1, false));
     let file = ask(&server, Some(&state_only)).await.bytes().await.unwrap();
     let state = verify_snapshot(chain.spec(), &mut &file[..]).unwrap();
     assert_eq!(
-        (state.state_root, state.older_blocks),
+        (state.state_root, state.older_block_count),
         (contents.state_root, 0)
     );
 }

@@ -104,7 +104,7 @@ fn no_bar_applies_to_a_validator_or_a_drafted_node() {
     };
     let chain = ChainRef {
         id: ChainId(1),
-        genesis: Hash([1; 32]),
+        genesis_hash: Hash([1; 32]),
     };
     let validators = ValidatorSet::new(
         &chain,

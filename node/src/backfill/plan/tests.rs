@@ -1,7 +1,9 @@
 use std::fmt;
 
 use alloy_primitives::Bytes;
-use axolotl_common::{BlockProof, BlockRanges, CommitCertificate, Epoch, Hash, PublicKey, Round};
+use axolotl_common::{
+    BlockRanges, CommitCertificate, Epoch, FinalityProof, Hash, PublicKey, Round,
+};
 use axolotl_engine::sync::SourceFuture;
 use axolotl_network::SyncBlock;
 
@@ -16,7 +18,7 @@ impl fmt::Display for Named {
     }
 }
 
-impl Source for Named {
+impl ChainDataSource for Named {
     fn peer(&self) -> Option<PublicKey> {
         (self.0 < 100).then_some(PublicKey([self.0; 32]))
     }
@@ -34,8 +36,8 @@ impl Source for Named {
     }
 }
 
-fn offer(name: u8, first: u64) -> SourceOffer {
-    SourceOffer {
+fn offer(name: u8, first: u64) -> SourceWithBlocks {
+    SourceWithBlocks {
         source: Arc::new(Named(name)),
         held_blocks: BlockRanges::of(Height(first), Height(u64::MAX)),
     }
@@ -54,7 +56,7 @@ struct Run {
 impl Run {
     fn of(
         top: u64,
-        offers: &[SourceOffer],
+        offers: &[SourceWithBlocks],
         answer: impl Fn(&Chunk) -> Result<usize, Miss>,
     ) -> Self {
         let mut run = Self {
@@ -71,7 +73,11 @@ impl Run {
         run
     }
 
-    fn round(&mut self, offers: &[SourceOffer], answer: &impl Fn(&Chunk) -> Result<usize, Miss>) {
+    fn round(
+        &mut self,
+        offers: &[SourceWithBlocks],
+        answer: &impl Fn(&Chunk) -> Result<usize, Miss>,
+    ) {
         (self.now, self.rounds) = (self.now + Duration::from_millis(100), self.rounds + 1);
         for chunk in self
             .planner
@@ -105,7 +111,7 @@ impl Run {
 fn block(bytes: usize) -> UnverifiedBlock {
     UnverifiedBlock {
         block: vec![0; bytes].into(),
-        proof: BlockProof::from(CommitCertificate {
+        proof: FinalityProof::from(CommitCertificate {
             epoch: Epoch(0),
             height: Height(1),
             round: Round(0),
@@ -113,7 +119,7 @@ fn block(bytes: usize) -> UnverifiedBlock {
             signatures: Vec::new(),
         }),
         receipts: Some(Bytes::new()),
-        failures: None,
+        revert_reasons: None,
     }
 }
 

@@ -3,11 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{
-    Authorities, ChainId, ChainRef, CommitCertificate, Epoch, FrontierProofs, Hash, Height, Member,
-    NodeId, ProcessId, Round, Versions, VolumeId,
+    ChainId, ChainRef, CommitCertificate, Epoch, FrontierProofs, GenesisAuthorities, Hash, Height,
+    Member, NodeId, ProcessId, Round, SupportedVersions, VolumeId,
     genesis::{AxolotlGenesis, dev_genesis},
     registry_api::{Directive, NodeState, Role, SignedDirective, StopReason},
-    tokens::{TokenId, TokenKey},
+    tokens::{TokenDerivationKey, TokenId},
 };
 use axum::{
     Json, Router,
@@ -72,8 +72,11 @@ impl Fake {
             .verify(method.as_str(), path, body, wall_ms())
             .unwrap();
         let mut seen = self.0.lock();
-        assert!(signature.counter > seen.counter, "counters must grow");
-        seen.counter = signature.counter;
+        assert!(
+            signature.anti_replay_counter > seen.counter,
+            "counters must grow"
+        );
+        seen.counter = signature.anti_replay_counter;
     }
 }
 
@@ -89,8 +92,8 @@ fn genesis() -> serde_json::Value {
     dev_genesis(&axolotl, 1)
 }
 
-fn token_key() -> TokenKey {
-    TokenKey::derive(&authority())
+fn token_key() -> TokenDerivationKey {
+    TokenDerivationKey::derive(&authority())
 }
 
 async fn register(
@@ -116,14 +119,14 @@ async fn register(
     }
     Json(RegisterResponse {
         proofs: FrontierProofs::default(),
-        hold: None,
+        order_not_to_vote: None,
         certificate: None,
-        reads_archive: false,
+        is_registry_reading_archive: false,
         node_id: NodeId::numbered(1),
         role: Role::Validator,
         genesis: (n > 2).then(genesis),
         genesis_hash: None,
-        waiting_for: usize::from(n == 2),
+        registrations_missing: usize::from(n == 2),
         message: "waiting for 1 more node".to_owned(),
         authority_key: authority().public(),
         heartbeat_interval_ms: 1,
@@ -142,20 +145,20 @@ async fn heartbeat(
     fake.check(&method, &uri, &headers, &body);
     let beat: Heartbeat = serde_json::from_slice(&body).unwrap();
     let mut seen = fake.0.lock();
-    seen.beats.push(beat.seq);
+    seen.beats.push(beat.sequence_number);
     if seen.beats.len() == 2 {
         // The store was lost: the node must register again.
         return problem_of(StatusCode::NOT_FOUND, problem::UNKNOWN_NODE);
     }
     Json(HealthResponse {
         proofs: FrontierProofs::default(),
-        held: false,
-        wanted_ends: Vec::new(),
-        readers: Vec::new(),
-        joining: Vec::new(),
+        must_keep_holding_votes: false,
+        epochs_lacking_end_certificate: Vec::new(),
+        history_offers: Vec::new(),
+        joining_nodes: Vec::new(),
         certificate: None,
         node_id: beat.node_id,
-        counted: true,
+        counted_as_heartbeat: true,
         state: NodeState::Healthy,
         last_seen: String::new(),
         epoch: Epoch(3),
@@ -228,18 +231,22 @@ async fn start_behind(others: &str) -> (Fake, RegistryClient, tempfile::TempDir)
 }
 
 fn context() -> DirectiveContext {
-    let authorities = Authorities {
-        genesis_key: Some(authority().public()),
+    let authorities = GenesisAuthorities {
+        first_authority_key: Some(authority().public()),
         offline_keys: None,
     };
     let chain = ChainRef {
         id: ChainId(7777),
-        genesis: Hash([7; 32]),
+        genesis_hash: Hash([7; 32]),
     };
     DirectiveContext {
         key: me().public(),
-        authority: ObeyedAuthority::new(chain, authorities, axolotl_common::Mandate::default())
-            .unwrap(),
+        authority: ObeyedAuthority::new(
+            chain,
+            authorities,
+            axolotl_common::AuthorityMandate::default(),
+        )
+        .unwrap(),
         last: 5,
     }
 }
@@ -248,7 +255,7 @@ fn request() -> RegisterRequest {
     RegisterRequest {
         node_id: None,
         epoch: None,
-        is_leader: false,
+        wants_first_seat: false,
         role: Role::Validator,
         volume_id: VolumeId([1; 16]),
         incarnation: 1,
@@ -259,7 +266,7 @@ fn request() -> RegisterRequest {
         rpc_url: "http://127.0.0.1:2".to_owned(),
         version: String::new(),
         zone: None,
-        versions: Versions::default(),
+        versions: SupportedVersions::default(),
     }
 }
 
@@ -295,40 +302,40 @@ async fn a_forgotten_node_registers_again_and_its_heartbeats_go_on() {
         heartbeat: |seq| Heartbeat {
             node_id: NodeId::numbered(1),
             incarnation: 1,
-            seq,
+            sequence_number: seq,
             height: Height(1),
-            oldest: Height(1),
+            oldest_block: Height(1),
             epoch: Epoch(0),
-            record: None,
+            epoch_record_hash: None,
             leader: None,
             tx_pool_size: 0,
             tx_pool_queued: 0,
             base_fee: None,
             certificate: None,
-            timestamp: None,
+            head_timestamp: None,
             damage: None,
-            past_halt: None,
-            epoch_ends: Vec::new(),
-            floor: None,
-            gaps: axolotl_common::BlockRanges::default(),
+            recently_ended_halt: None,
+            epoch_end_certificates: Vec::new(),
+            configured_oldest_block: None,
+            damaged_block_ranges: axolotl_common::BlockRanges::default(),
             tls_expiry: None,
             proposal: None,
-            pool_epoch: None,
+            txpool_synced_epoch: None,
             state: None,
             data_lost: false,
-            archive: false,
+            is_archive_node: false,
             params: None,
             history: None,
-            peers: 0,
-            reachable: vec![],
+            peer_count: 0,
+            reachable_peers: vec![],
             syncing: false,
             catching_up: None,
             resources: None,
             last_commit_age_ms: None,
             commits: None,
             voting: false,
-            unfit: None,
-            sealed: None,
+            unfit_reason: None,
+            sealed_epoch: None,
             votes: Vec::new(),
             proposal_faults: Vec::new(),
             evidence: Vec::new(),
@@ -376,40 +383,40 @@ async fn a_change_is_reported_at_once_and_not_with_the_next_turn() {
         heartbeat: |seq| Heartbeat {
             node_id: NodeId::numbered(1),
             incarnation: 1,
-            seq,
+            sequence_number: seq,
             height: Height(1),
-            oldest: Height(1),
+            oldest_block: Height(1),
             epoch: Epoch(3),
-            record: None,
+            epoch_record_hash: None,
             leader: None,
             tx_pool_size: 0,
             tx_pool_queued: 0,
             base_fee: None,
             certificate: None,
-            timestamp: None,
+            head_timestamp: None,
             damage: None,
-            past_halt: None,
-            epoch_ends: Vec::new(),
-            floor: None,
-            gaps: axolotl_common::BlockRanges::default(),
+            recently_ended_halt: None,
+            epoch_end_certificates: Vec::new(),
+            configured_oldest_block: None,
+            damaged_block_ranges: axolotl_common::BlockRanges::default(),
             tls_expiry: None,
             proposal: None,
-            pool_epoch: None,
+            txpool_synced_epoch: None,
             state: None,
             data_lost: false,
-            archive: false,
+            is_archive_node: false,
             params: None,
             history: None,
-            peers: 0,
-            reachable: vec![],
+            peer_count: 0,
+            reachable_peers: vec![],
             syncing: false,
             catching_up: None,
             resources: None,
             last_commit_age_ms: None,
             commits: None,
             voting: true,
-            unfit: None,
-            sealed: None,
+            unfit_reason: None,
+            sealed_epoch: None,
             votes: Vec::new(),
             proposal_faults: Vec::new(),
             evidence: Vec::new(),
@@ -465,7 +472,7 @@ async fn only_good_orders_arrive_each_once_and_numbered_durably() {
             .await
             .unwrap()
             .unwrap();
-        assert_eq!(order.number, number);
+        assert_eq!(order.sequence_number, number);
         assert!(
             stored.lock().contains(&number),
             "handed on before it was durable"
@@ -532,7 +539,7 @@ async fn the_control_stream_follows_other_calls_away_from_a_paused_replica() {
     assert!(matches!(error, CallError::Refused(_)), "{error}");
     assert_eq!(fake.0.lock().registrations, 1);
     let order = tokio::time::timeout(DEADLINE, heard.recv()).await.unwrap();
-    assert_eq!(order.unwrap().number, 11);
+    assert_eq!(order.unwrap().sequence_number, 11);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -559,7 +566,7 @@ fn proofs() -> FrontierProofs {
     };
     FrontierProofs {
         certificates: vec![certificate],
-        records: Vec::new(),
+        epoch_ending_records: Vec::new(),
     }
 }
 

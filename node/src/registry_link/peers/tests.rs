@@ -1,4 +1,4 @@
-use axolotl_common::{Authorities, ChainId, ChainRef, Hash, KeyPair};
+use axolotl_common::{ChainId, ChainRef, GenesisAuthorities, Hash, KeyPair};
 
 use super::*;
 use crate::registry_link::ObeyedAuthority;
@@ -40,18 +40,22 @@ impl Directory {
     }
 
     fn origin(&self) -> DirectiveContext {
-        let authorities = Authorities {
-            genesis_key: Some(authority().public()),
+        let authorities = GenesisAuthorities {
+            first_authority_key: Some(authority().public()),
             offline_keys: None,
         };
         let chain = ChainRef {
             id: ChainId(CHAIN),
-            genesis: Hash([7; 32]),
+            genesis_hash: Hash([7; 32]),
         };
         DirectiveContext {
             key: self.data.key().public(),
-            authority: ObeyedAuthority::new(chain, authorities, axolotl_common::Mandate::default())
-                .unwrap(),
+            authority: ObeyedAuthority::new(
+                chain,
+                authorities,
+                axolotl_common::AuthorityMandate::default(),
+            )
+            .unwrap(),
             last: 0,
         }
     }

@@ -11,8 +11,8 @@ const SMALL: LogOptions = LogOptions {
     max_record_bytes: 2 << 10,
 };
 
-fn proof(height: u64) -> BlockProof {
-    BlockProof::Certificate(CommitCertificate {
+fn proof(height: u64) -> FinalityProof {
+    FinalityProof::Certificate(CommitCertificate {
         epoch: Epoch(0),
         height: Height(height),
         round: Round(0),

@@ -4,12 +4,13 @@ mod origin;
 use std::time::Duration;
 
 use axolotl_common::{
-    Epoch, Height, KeyPair, Member, NodeId, ProcessId, Versions, VolumeId,
-    genesis::{AxolotlGenesis, GenesisDocument, Timing, dev_genesis},
+    Epoch, Height, KeyPair, Member, NodeId, ProcessId, SupportedVersions, VolumeId,
+    genesis::{AxolotlGenesis, ConsensusTiming, GenesisDocument, dev_genesis},
     membership::MAX_MEMBERS,
-    owners::Founder,
+    owners::FoundingOwner,
     registry_api::{
-        Heartbeat, NodeState, ProposalFaultReport, RegisterRequest, Role, RuntimeInfo, VoteReport,
+        BlockProposalFaultReport, Heartbeat, NodeState, RegisterRequest, Role, RuntimeInfo,
+        VoteReport,
     },
 };
 
@@ -26,12 +27,12 @@ use crate::{
     },
     planning,
     types::{
-        effect::{Moment, TurnOutput},
-        instance::{Instance, InstanceExit, InstanceOrigin, ManagedRecord},
+        effect::{EffectCollector, Moment},
+        instance::{Instance, InstanceExit, InstanceOrigin, StoredManagedNode},
         node::NodeRecord,
         reason::RemovalReason,
         refusal::CallRefusal,
-        rights::{SeatApproval, TokenGrant},
+        rights::{AdmissionTokenRights, SeatApproval},
         rules::ClusterRules,
         stored::StoreContents,
     },
@@ -40,8 +41,8 @@ use crate::{
 
 pub(crate) const AT: Now = Duration::from_secs(100);
 
-pub(crate) fn output() -> TurnOutput {
-    TurnOutput::new(
+pub(crate) fn output() -> EffectCollector {
+    EffectCollector::new(
         Moment {
             now: Now::ZERO,
             wall_ms: 0,
@@ -54,14 +55,14 @@ pub(crate) fn output() -> TurnOutput {
 pub(crate) fn manage(state: &mut Cluster, number: u64) -> NodeId {
     let node = NodeId::numbered(number);
     state.kernel.fleet.put(
-        vec![ManagedRecord::new(number, InstanceOrigin::Registry)],
+        vec![StoredManagedNode::new(number, InstanceOrigin::Registry)],
         &mut output(),
     );
     let instance = Instance {
         node: node.clone(),
-        generation: 1,
+        spawn_attempt: 1,
         info: RuntimeInfo::Process { pid: 1 },
-        token: String::new(),
+        runtime_handle: String::new(),
         public_rpc_url: None,
         machine: None,
     };
@@ -83,18 +84,23 @@ pub(crate) fn member(i: u8) -> Member {
 
 /// `n` validators and a learner with the number after theirs.
 pub(crate) fn state(n: u8) -> Cluster {
-    state_timed(n, &Timing::default())
+    state_timed(n, &ConsensusTiming::default())
 }
 
-fn state_timed(n: u8, timing: &Timing) -> Cluster {
+fn state_timed(n: u8, timing: &ConsensusTiming) -> Cluster {
     state_at(0, n, timing)
 }
 
-fn state_at(origin: u64, n: u8, timing: &Timing) -> Cluster {
+fn state_at(origin: u64, n: u8, timing: &ConsensusTiming) -> Cluster {
     state_owned_by(&[], origin, n, timing)
 }
 
-pub(crate) fn state_owned_by(owners: &[Founder], origin: u64, n: u8, timing: &Timing) -> Cluster {
+pub(crate) fn state_owned_by(
+    owners: &[FoundingOwner],
+    origin: u64,
+    n: u8,
+    timing: &ConsensusTiming,
+) -> Cluster {
     let validators: Vec<Member> = (1..=n).map(member).collect();
     let axolotl: AxolotlGenesis = serde_json::from_value(serde_json::json!({
         "validators": validators, "authorityKey": key(99).public(), "timing": timing, "owners": owners,
@@ -133,40 +139,40 @@ fn beat_reaching(state: &mut Cluster, now: Now, i: u8, height: u64, others: &[u8
     let beat = Heartbeat {
         node_id: NodeId::numbered(i.into()),
         incarnation: 0,
-        seq: now.as_millis() as u64,
+        sequence_number: now.as_millis() as u64,
         height: Height(height),
-        oldest: state.kernel.membership.origin().first_block(),
+        oldest_block: state.kernel.membership.origin().first_block(),
         epoch: Epoch(0),
-        record: None,
+        epoch_record_hash: None,
         leader: None,
         tx_pool_size: 0,
         tx_pool_queued: 0,
         base_fee: None,
         certificate: None,
-        timestamp: None,
+        head_timestamp: None,
         damage: None,
-        past_halt: None,
-        epoch_ends: Vec::new(),
-        floor: None,
-        gaps: axolotl_common::BlockRanges::default(),
+        recently_ended_halt: None,
+        epoch_end_certificates: Vec::new(),
+        configured_oldest_block: None,
+        damaged_block_ranges: axolotl_common::BlockRanges::default(),
         tls_expiry: None,
         proposal: None,
-        pool_epoch: None,
+        txpool_synced_epoch: None,
         state: None,
         data_lost: false,
-        archive: false,
+        is_archive_node: false,
         params: None,
         history: None,
-        peers: 0,
-        reachable: others.iter().map(|other| key(*other).public()).collect(),
+        peer_count: 0,
+        reachable_peers: others.iter().map(|other| key(*other).public()).collect(),
         syncing: false,
         catching_up: None,
         resources: None,
         last_commit_age_ms: None,
         commits: None,
         voting: true,
-        unfit: None,
-        sealed: None,
+        unfit_reason: None,
+        sealed_epoch: None,
         votes: Vec::new(),
         proposal_faults: Vec::new(),
         evidence: Vec::new(),
@@ -299,8 +305,8 @@ pub(crate) fn beat_of(
     let report = |other: u8| VoteReport {
         validator: key(other).public(),
         height: Height(if missed.contains(&other) { 90 } else { 100 }),
-        age_ms: 9_000,
-        missing_ms: missed.contains(&other).then_some(8_500),
+        last_vote_age_ms: 9_000,
+        votes_missing_for_ms: missed.contains(&other).then_some(8_500),
     };
     beat(state, now, i, 100);
     let (_, mut beat) = state
@@ -312,7 +318,7 @@ pub(crate) fn beat_of(
         .last_heartbeat
         .clone()
         .unwrap();
-    beat.seq += 1;
+    beat.sequence_number += 1;
     beat.votes = (1..=4).filter(|other| *other != i).map(report).collect();
     change(&mut beat);
     heartbeats::heartbeat(&mut state.kernel, now, 0, &key(i).public(), beat).unwrap();
@@ -327,7 +333,10 @@ fn a_broken_link_between_validators_is_shown_at_the_one_that_reports_it() {
     }
     beat_reaching(&mut state, AT, 4, 1, &[1, 3]);
     let status = status::status(&state, AT, crate::views::status::Overview::default());
-    let unreached = status.nodes.values().map(|node| node.unreached.clone());
+    let unreached = status
+        .nodes
+        .values()
+        .map(|node| node.unreachable_validators.clone());
     let node2 = NodeId::numbered(2);
     assert_eq!(
         unreached.collect::<Vec<_>>(),
@@ -338,7 +347,7 @@ fn a_broken_link_between_validators_is_shown_at_the_one_that_reports_it() {
 fn review(state: &mut Cluster, now: Now) -> Vec<(String, bool)> {
     let verdicts = state.kernel.liveness_verdicts(now);
     let changes = misconduct::review_votes(&mut state.kernel, now, &verdicts);
-    let describe = |change: crate::kernel::handlers::misconduct::SilenceChange| {
+    let describe = |change: crate::kernel::handlers::misconduct::VoteSilenceChange| {
         (change.label.to_string(), change.silence.is_some())
     };
     changes.into_iter().map(describe).collect()
@@ -381,7 +390,7 @@ fn a_validator_with_missing_votes_is_flagged_and_not_counted_but_not_yet_replace
     let silent: Vec<bool> = observed
         .seats
         .iter()
-        .map(|seat| seat.lost_votes.is_some())
+        .map(|seat| seat.undelivered_votes.is_some())
         .collect();
     assert_eq!(silent, [false, false, false, true]);
     let plan = planning::plan(&mut state, AT, None);
@@ -471,13 +480,13 @@ fn a_heartbeat_with_more_vote_reports_than_the_maximum_of_validators_is_refused(
     let report = VoteReport {
         validator: key(2).public(),
         height: Height(1),
-        age_ms: 0,
-        missing_ms: None,
+        last_vote_age_ms: 0,
+        votes_missing_for_ms: None,
     };
-    beat.seq += 1;
+    beat.sequence_number += 1;
     beat.votes = vec![report.clone(); MAX_MEMBERS];
     heartbeats::heartbeat(&mut state.kernel, AT, 0, &key(1).public(), beat.clone()).unwrap();
-    beat.seq += 1;
+    beat.sequence_number += 1;
     beat.votes.push(report);
     let refused = heartbeats::heartbeat(&mut state.kernel, AT, 0, &key(1).public(), beat);
     assert!(
@@ -496,11 +505,11 @@ fn proposal_faults_are_shown_as_other_validators_report_them() {
         let node = state.kernel.nodes.by_key(&key(i).public()).unwrap();
         node.volatile.last_heartbeat.clone().unwrap().1
     };
-    let report = |other: u8, invalid, not_in_time| ProposalFaultReport {
+    let report = |other: u8, invalid, not_in_time| BlockProposalFaultReport {
         validator: key(other).public(),
-        invalid,
+        invalid_blocks: invalid,
         not_in_time,
-        withheld: 0,
+        withheld_blocks: 0,
     };
     let reports = [
         (1, vec![report(4, 3, 0)]),
@@ -510,7 +519,7 @@ fn proposal_faults_are_shown_as_other_validators_report_them() {
     ];
     for (i, reports) in reports {
         let mut beat = last_beat(&state, i);
-        beat.seq += 1;
+        beat.sequence_number += 1;
         beat.proposal_faults = reports;
         heartbeats::heartbeat(&mut state.kernel, AT, 0, &key(i).public(), beat).unwrap();
     }
@@ -518,13 +527,17 @@ fn proposal_faults_are_shown_as_other_validators_report_them() {
     let shown = |i: u64| {
         let faults = status.nodes[&NodeId::numbered(i)].proposal_faults.clone()?;
         let reporters: Vec<String> = faults.reporters.iter().map(ToString::to_string).collect();
-        Some((faults.invalid, faults.not_in_time, reporters.join(" ")))
+        Some((
+            faults.invalid_blocks,
+            faults.not_in_time,
+            reporters.join(" "),
+        ))
     };
     assert_eq!(shown(1), None);
     assert_eq!(shown(3), Some((1, 0, "node4".into())));
     assert_eq!(shown(4), Some((3, 5, "node1 node2".into())));
     let mut beat = last_beat(&state, 1);
-    beat.seq += 1;
+    beat.sequence_number += 1;
     beat.proposal_faults = vec![report(4, 1, 1); MAX_MEMBERS + 1];
     let refused = heartbeats::heartbeat(&mut state.kernel, AT, 0, &key(1).public(), beat);
     let field = "proposal_faults";
@@ -546,7 +559,10 @@ fn a_silent_instance_is_not_removed_while_a_validator_has_no_known_instance() {
     }
     let useless = |state: &Cluster| {
         let observed = snapshot::observe(&state.kernel, AT, None);
-        let place = observed.instances.iter().find(|place| place.number == 6);
+        let place = observed
+            .instances
+            .iter()
+            .find(|place| place.node_number == 6);
         place.unwrap().removal_reason
     };
     // The store knows of no instance that runs validator 4: it may be the one that is not heard.
@@ -559,7 +575,7 @@ fn a_silent_instance_is_not_removed_while_a_validator_has_no_known_instance() {
 fn a_validator_missing_from_a_restored_store_is_not_treated_as_surplus() {
     let mut state = state(4);
     state.kernel.fleet.enable_runtime();
-    let record = ManagedRecord::new(4, InstanceOrigin::Registry);
+    let record = StoredManagedNode::new(4, InstanceOrigin::Registry);
     let label = record.label.clone();
     state.kernel.fleet.put(vec![record], &mut output());
     // An older copy of the store was put back: the instance is in the books, the node is not.
@@ -580,9 +596,9 @@ fn a_recovery_waits_for_restarts_that_the_exit_veto_does_not_cover() {
         (Some(3_000), 15, false),
         (None, 14, false),
     ] {
-        let timing = Timing {
+        let timing = ConsensusTiming {
             exit_veto_ms,
-            ..Timing::default()
+            ..ConsensusTiming::default()
         };
         // All four were started at 0, and two have not reported since.
         let mut state = state_timed(4, &timing);
@@ -594,7 +610,7 @@ fn a_recovery_waits_for_restarts_that_the_exit_veto_does_not_cover() {
         beat(&mut state, now, 2, 9);
         let seen = snapshot::recovery_view(&state.kernel, now, None).unwrap();
         assert_eq!(
-            seen.awaits_restarts, expected,
+            seen.awaits_validator_restarts, expected,
             "{exit_veto_ms:?} at {second} s"
         );
     }
@@ -632,7 +648,7 @@ fn a_validator_missing_from_the_store_registers_under_its_label_in_the_epoch_rec
     state.kernel.nodes.forget(&NodeId::numbered(3));
     let request = RegisterRequest {
         node_id: None,
-        is_leader: false,
+        wants_first_seat: false,
         role: Role::Validator,
         volume_id: VolumeId([3; 16]),
         incarnation: 1,
@@ -644,18 +660,21 @@ fn a_validator_missing_from_the_store_registers_under_its_label_in_the_epoch_rec
         rpc_url: "http://node3:8545".to_owned(),
         version: String::new(),
         zone: None,
-        versions: Versions::default(),
+        versions: SupportedVersions::default(),
     };
-    for grant in [None, Some(TokenGrant::Instance(NodeId::numbered(2)))] {
+    for grant in [
+        None,
+        Some(AdmissionTokenRights::Instance(NodeId::numbered(2))),
+    ] {
         let caller = RegistrationCaller {
             key: key(3).public(),
-            counter: 1,
+            request_counter: 1,
             grant,
             wall_ms: 1,
         };
         let registered = registration::register(&state.kernel, AT, &caller, &request).unwrap();
         let record = registered.record;
-        assert_eq!((record.label, record.number), (NodeId::numbered(3), 3));
+        assert_eq!((record.label, record.node_number), (NodeId::numbered(3), 3));
     }
 }
 

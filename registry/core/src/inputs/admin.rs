@@ -18,7 +18,7 @@ use crate::{
         admin_call::AdminCall,
         call::CallError,
         cluster_event::ClusterEvent,
-        effect::{Moment, Outcome},
+        effect::{InputOutcome, Moment},
         instance::Instance,
         node::DepartureKind,
         refusal::CallRefusal,
@@ -34,13 +34,17 @@ pub struct AdminInputs<'a> {
 
 impl AdminInputs<'_> {
     /// Records an administrative call, before it is handled.
-    pub fn record_call(&mut self, at: Moment, call: AdminCall) -> Outcome<()> {
+    pub fn record_call(&mut self, at: Moment, call: AdminCall) -> InputOutcome<()> {
         self.core
             .turn(at, |_, out| out.event(&ClusterEvent::AdminCall(call)))
     }
 
     /// `POST /scale`: sets the desired number of validators.
-    pub fn scale(&mut self, at: Moment, target: usize) -> Outcome<Result<PlanResponse, CallError>> {
+    pub fn scale(
+        &mut self,
+        at: Moment,
+        target: usize,
+    ) -> InputOutcome<Result<PlanResponse, CallError>> {
         self.core
             .turn(at, |core, out| core.operator(out).scale(target))
     }
@@ -50,7 +54,7 @@ impl AdminInputs<'_> {
         &mut self,
         at: Moment,
         requested: usize,
-    ) -> Outcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<PlanResponse, CallError>> {
         self.core.turn(at, |core, out| {
             core.operator(out).scale_observers(requested)
         })
@@ -63,7 +67,7 @@ impl AdminInputs<'_> {
         at: Moment,
         label: &NodeId,
         standing: SeatApproval,
-    ) -> Outcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<PlanResponse, CallError>> {
         self.core.turn(at, |core, out| {
             let decided = core.operator(out).set_approval(label, standing)?;
             core.registrar(out).form_genesis_if_ready()?;
@@ -76,7 +80,7 @@ impl AdminInputs<'_> {
         &mut self,
         at: Moment,
         label: &NodeId,
-    ) -> Outcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<PlanResponse, CallError>> {
         self.core
             .turn(at, |core, out| core.operator(out).start(label))
     }
@@ -86,7 +90,7 @@ impl AdminInputs<'_> {
         &mut self,
         at: Moment,
         label: &NodeId,
-    ) -> Outcome<Result<(PlanResponse, Instance), CallError>> {
+    ) -> InputOutcome<Result<(PlanResponse, Instance), CallError>> {
         self.core
             .turn(at, |core, out| core.operator(out).kill(label))
     }
@@ -97,7 +101,7 @@ impl AdminInputs<'_> {
         at: Moment,
         label: &NodeId,
         how: DepartureKind,
-    ) -> Outcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<PlanResponse, CallError>> {
         self.core.turn(at, |core, out| {
             core.operator(out).drain_or_delete(label, how)
         })
@@ -109,7 +113,7 @@ impl AdminInputs<'_> {
         at: Moment,
         label: &NodeId,
         force: bool,
-    ) -> Outcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<PlanResponse, CallError>> {
         self.core
             .turn(at, |core, out| core.operator(out).prune(label, force))
     }
@@ -121,7 +125,7 @@ impl AdminInputs<'_> {
         at: Moment,
         request: &UpgradeRequest,
         release: String,
-    ) -> Outcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<PlanResponse, CallError>> {
         self.core
             .turn(at, |core, out| core.operator(out).upgrade(request, release))
     }
@@ -131,7 +135,7 @@ impl AdminInputs<'_> {
         &mut self,
         at: Moment,
         change: UpgradeChange,
-    ) -> Outcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<PlanResponse, CallError>> {
         self.core
             .turn(at, |core, out| core.operator(out).change_upgrade(change))
     }
@@ -141,7 +145,7 @@ impl AdminInputs<'_> {
         &mut self,
         at: Moment,
         request: &BeginMaintenance,
-    ) -> Outcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<PlanResponse, CallError>> {
         self.core.turn(at, |core, out| {
             let decided = match core.views().zone_check(at.now) {
                 Some(check) => requests::begin(&check, request, at.wall_ms)?,
@@ -156,7 +160,7 @@ impl AdminInputs<'_> {
         &mut self,
         at: Moment,
         request: &EndMaintenance,
-    ) -> Outcome<PlanResponse> {
+    ) -> InputOutcome<PlanResponse> {
         self.core.turn(at, |core, out| {
             let decided = requests::end(&core.cluster, request);
             core.operator(out).apply_maintenance(decided)
@@ -164,7 +168,7 @@ impl AdminInputs<'_> {
     }
 
     /// Replaces the token with which any node may connect.
-    pub fn rotate_join_token(&mut self, at: Moment, fresh: TokenId) -> Outcome<()> {
+    pub fn rotate_join_token(&mut self, at: Moment, fresh: TokenId) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             core.cluster.kernel.tokens.rotate_join_token(fresh, out);
         })
@@ -175,20 +179,24 @@ impl AdminInputs<'_> {
         &mut self,
         at: Moment,
         token: ValidatorToken,
-    ) -> Outcome<Result<(), CallError>> {
+    ) -> InputOutcome<Result<(), CallError>> {
         self.core
             .turn(at, |core, out| core.cluster.kernel.tokens.issue(token, out))
     }
 
     /// Revokes a token for a validator.
-    pub fn revoke_token(&mut self, at: Moment, id: &TokenId) -> Outcome<Result<(), CallError>> {
+    pub fn revoke_token(
+        &mut self,
+        at: Moment,
+        id: &TokenId,
+    ) -> InputOutcome<Result<(), CallError>> {
         self.core
             .turn(at, |core, out| core.cluster.kernel.tokens.revoke(id, out))
     }
 
     /// `POST /shutdown`: stops managed nodes in order and starts none any more. Returns the
     /// decision.
-    pub fn shut_down(&mut self, at: Moment) -> Outcome<Notice> {
+    pub fn shut_down(&mut self, at: Moment) -> InputOutcome<Notice> {
         self.core
             .turn(at, |core, out| core.operator(out).shut_down())
     }
@@ -199,7 +207,7 @@ impl AdminInputs<'_> {
         at: Moment,
         request: &RecoverRequest,
         fresh: StartId,
-    ) -> Outcome<Result<Notice, CallError>> {
+    ) -> InputOutcome<Result<Notice, CallError>> {
         self.core.turn(at, |core, out| {
             core.healing(out).on_operator_decision(request, fresh)
         })

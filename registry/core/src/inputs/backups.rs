@@ -5,10 +5,10 @@ use axolotl_common::registry_api::{ArchiveProgress, BackupSuccess, DisownRequest
 use super::Core;
 use crate::{
     features::backups,
-    kernel::{frontier, frontier_sources::archives::ArchiveReports},
+    kernel::{frontier, frontier_sources::archives::BackupArchiveReports},
     types::{
         call::CallError,
-        effect::{Moment, Outcome},
+        effect::{InputOutcome, Moment},
         refusal::CallRefusal,
     },
 };
@@ -21,7 +21,7 @@ pub struct BackupInputs<'a> {
 
 impl BackupInputs<'_> {
     /// `POST /backup/success`.
-    pub fn report_success(&mut self, at: Moment, report: BackupSuccess) -> Outcome<()> {
+    pub fn report_success(&mut self, at: Moment, report: BackupSuccess) -> InputOutcome<()> {
         self.core
             .turn(at, |core, out| core.cluster.backups.succeeded(report, out))
     }
@@ -39,7 +39,7 @@ impl BackupInputs<'_> {
         &mut self,
         at: Moment,
         progress: ArchiveProgress,
-    ) -> Outcome<()> {
+    ) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             backups::note_progress(&mut core.cluster, progress, out);
         })
@@ -50,7 +50,7 @@ impl BackupInputs<'_> {
         &mut self,
         at: Moment,
         request: &DisownRequest,
-    ) -> Outcome<Result<(), CallError>> {
+    ) -> InputOutcome<Result<(), CallError>> {
         self.core.turn(at, |core, _| {
             Ok(frontier::disown(&mut core.cluster.kernel, request)
                 .map_err(CallRefusal::Recovery)?)
@@ -58,9 +58,9 @@ impl BackupInputs<'_> {
     }
 
     /// `DELETE /backup/archives`.
-    pub fn forget_archives(&mut self, at: Moment) -> Outcome<()> {
+    pub fn forget_archives(&mut self, at: Moment) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
-            core.cluster.kernel.archives = ArchiveReports::default();
+            core.cluster.kernel.backup_archive_reports = BackupArchiveReports::default();
             core.cluster.backups.forget_archives(out);
         })
     }

@@ -8,11 +8,11 @@ use axolotl_common::{
 
 use super::Core;
 use crate::{
-    kernel::handlers::{endorsing, proposals::ProposalHandler},
+    kernel::handlers::{endorsing, proposals::GovernanceProposalHandler},
     types::{
         call::CallError,
         cluster_event::ClusterEvent,
-        effect::{Moment, Outcome},
+        effect::{InputOutcome, Moment},
         refusal::CallRefusal,
     },
 };
@@ -30,7 +30,7 @@ impl GovernanceInputs<'_> {
         &mut self,
         at: Moment,
         change: ForkChange,
-    ) -> Outcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<PlanResponse, CallError>> {
         self.propose_with(at, |proposer| proposer.change_forks(change))
     }
 
@@ -39,13 +39,13 @@ impl GovernanceInputs<'_> {
         &mut self,
         at: Moment,
         request: ParamsRequest,
-    ) -> Outcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<PlanResponse, CallError>> {
         self.propose_with(at, |proposer| proposer.set_params(request))
     }
 
     /// `DELETE /params`: signs a record that withdraws the record that waits for a block, or else
     /// cancels the scheduled change.
-    pub fn cancel_params(&mut self, at: Moment) -> Outcome<Result<PlanResponse, CallError>> {
+    pub fn cancel_params(&mut self, at: Moment) -> InputOutcome<Result<PlanResponse, CallError>> {
         self.propose_with(at, |proposer| proposer.cancel_params())
     }
 
@@ -54,7 +54,7 @@ impl GovernanceInputs<'_> {
         &mut self,
         at: Moment,
         change: OwnerChange,
-    ) -> Outcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<PlanResponse, CallError>> {
         self.propose_with(at, |proposer| proposer.change_owners(change))
     }
 
@@ -63,7 +63,7 @@ impl GovernanceInputs<'_> {
         &mut self,
         at: Moment,
         request: EndorsementRequest,
-    ) -> Outcome<Result<Notice, CallError>> {
+    ) -> InputOutcome<Result<Notice, CallError>> {
         self.core.turn(at, |core, out| {
             Ok(endorsing::submit(&mut core.cluster.kernel, request, out)?)
         })
@@ -73,14 +73,14 @@ impl GovernanceInputs<'_> {
     fn propose_with(
         &mut self,
         at: Moment,
-        sign: impl FnOnce(&mut ProposalHandler<'_>) -> Result<ClusterEvent, CallRefusal>,
-    ) -> Outcome<Result<PlanResponse, CallError>> {
+        sign: impl FnOnce(&mut GovernanceProposalHandler<'_>) -> Result<ClusterEvent, CallRefusal>,
+    ) -> InputOutcome<Result<PlanResponse, CallError>> {
         self.core.turn(at, |core, out| {
             if !core.may_act(at.now) {
                 return Err(CallRefusal::ValidatorsChange.into());
             }
 
-            let decided = sign(&mut ProposalHandler {
+            let decided = sign(&mut GovernanceProposalHandler {
                 state: &mut core.cluster.kernel,
                 settings: &core.settings,
                 out,

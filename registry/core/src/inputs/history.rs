@@ -2,7 +2,7 @@
 
 use axolotl_common::{
     BlockRanges, NodeId,
-    registry_api::{HistoryOffer, HistoryWork, Notice},
+    registry_api::{HistoryOffer, HistoryOfferResponse, Notice},
 };
 
 use super::Core;
@@ -11,7 +11,7 @@ use crate::{
     features::history::restoration,
     types::{
         call::CallError,
-        effect::{Moment, Outcome},
+        effect::{InputOutcome, Moment},
     },
 };
 
@@ -51,7 +51,7 @@ impl HistoryInputs<'_> {
         now: Now,
         offer: HistoryOffer,
         is_managed: bool,
-    ) -> Option<HistoryWork> {
+    ) -> Option<HistoryOfferResponse> {
         restoration::offer(&mut self.core.cluster, offer, is_managed, now)
     }
 
@@ -60,7 +60,7 @@ impl HistoryInputs<'_> {
         &mut self,
         at: Moment,
         blocks: &BlockRanges,
-    ) -> Outcome<Result<Notice, CallError>> {
+    ) -> InputOutcome<Result<Notice, CallError>> {
         self.core.turn(at, |core, out| {
             Ok(restoration::accept_loss(&mut core.cluster, blocks, out)?)
         })

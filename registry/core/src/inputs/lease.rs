@@ -8,7 +8,7 @@ use crate::{
     kernel::observe::fences,
     types::{
         call::CallError,
-        effect::{Effect, Moment, Outcome},
+        effect::{Effect, InputOutcome, Moment},
     },
 };
 
@@ -30,7 +30,7 @@ impl LeaseInputs<'_> {
         at: Moment,
         until: Now,
         named: Option<Ballot>,
-    ) -> Outcome<Result<Option<Ballot>, CallError>> {
+    ) -> InputOutcome<Result<Option<Ballot>, CallError>> {
         self.core.turn(at, |core, out| {
             let was_lapsed = core.cluster.kernel.lease_fence(at.now).is_some();
             core.cluster.kernel.lease_expires_at = until;

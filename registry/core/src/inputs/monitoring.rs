@@ -13,7 +13,7 @@ use crate::{
     Now,
     kernel::handlers::halts,
     types::{
-        effect::{Moment, Outcome},
+        effect::{InputOutcome, Moment},
         replicas::ControlPlane,
     },
     views::{overview::StatusAssembler, warnings::WarningSources},
@@ -34,7 +34,7 @@ impl MonitoringInputs<'_> {
         at: Moment,
         decisions: Vec<Event>,
         steps: Vec<Event>,
-    ) -> Outcome<StatusResponse> {
+    ) -> InputOutcome<StatusResponse> {
         self.core.turn(at, |core, out| {
             halts::review(&mut core.cluster.kernel, out);
 

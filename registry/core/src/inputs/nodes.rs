@@ -19,7 +19,7 @@ use crate::{
     },
     types::{
         call::{CallError, VerifiedCaller},
-        effect::{Moment, Outcome},
+        effect::{InputOutcome, Moment},
         node::DepartureKind,
         refusal::CallRefusal,
     },
@@ -39,7 +39,7 @@ impl NodeInputs<'_> {
         signed: VerifiedCaller,
         token: Option<&TokenId>,
         request: &RegisterRequest,
-    ) -> Outcome<Result<RegisterResponse, CallError>> {
+    ) -> InputOutcome<Result<RegisterResponse, CallError>> {
         self.core.turn(at, |core, out| {
             let answer = core.registrar(out).register(signed, token, request);
             let state = &mut core.cluster.kernel;
@@ -54,7 +54,7 @@ impl NodeInputs<'_> {
         at: Moment,
         signed: VerifiedCaller,
         beat: Heartbeat,
-    ) -> Outcome<Result<HealthResponse, CallError>> {
+    ) -> InputOutcome<Result<HealthResponse, CallError>> {
         self.core.turn(at, |core, out| {
             let epoch = Some(beat.epoch);
             let answer = core.registrar(out).heartbeat(signed, beat);
@@ -65,12 +65,12 @@ impl NodeInputs<'_> {
             let mut health = answer?;
             core.monitor.heard(&core.cluster.kernel, &signed.key, at);
 
-            health.readers = restoration::heard(&mut core.cluster, &signed.key, out);
+            health.history_offers = restoration::heard(&mut core.cluster, &signed.key, out);
             history::review(
                 &mut core.cluster.kernel,
                 &core.recovery,
                 &signed.key,
-                &health.readers,
+                &health.history_offers,
                 out,
             );
             Ok(health)
@@ -84,7 +84,7 @@ impl NodeInputs<'_> {
         at: Moment,
         signed: Option<VerifiedCaller>,
         label: &NodeId,
-    ) -> Outcome<Result<HealthResponse, CallError>> {
+    ) -> InputOutcome<Result<HealthResponse, CallError>> {
         self.core.turn(at, |core, out| {
             core.registrar(out).poll_health(signed, label)
         })
@@ -111,7 +111,7 @@ impl NodeInputs<'_> {
         at: Moment,
         signed: Option<VerifiedCaller>,
         report: &ConsensusFailure,
-    ) -> Outcome<Result<Notice, CallError>> {
+    ) -> InputOutcome<Result<Notice, CallError>> {
         self.core.turn(at, |core, out| {
             core.healing(out).on_failure_report(signed, report)
         })
@@ -124,10 +124,10 @@ impl NodeInputs<'_> {
         at: Moment,
         signed: VerifiedCaller,
         label: &NodeId,
-    ) -> Outcome<Result<PlanResponse, CallError>> {
+    ) -> InputOutcome<Result<PlanResponse, CallError>> {
         self.core.turn(at, |core, out| {
             let nodes = &mut core.cluster.kernel.nodes;
-            nodes.check_replay_and_rate(at.now, &signed.key, signed.counter)?;
+            nodes.check_replay_and_rate(at.now, &signed.key, signed.request_counter)?;
             nodes.check_label(&signed.key, label)?;
 
             core.operator(out)
@@ -142,7 +142,7 @@ impl NodeInputs<'_> {
         at: Moment,
         signed: VerifiedCaller,
         after: u64,
-    ) -> Outcome<Result<ControlStream, CallError>> {
+    ) -> InputOutcome<Result<ControlStream, CallError>> {
         self.core.turn(at, |core, out| {
             let number = core.next_stream;
             core.next_stream += 1;
@@ -157,14 +157,14 @@ impl NodeInputs<'_> {
         at: Moment,
         stream: &ControlStream,
         sent: SentDirectives,
-    ) -> Outcome<Option<(Vec<SignedDirective>, SentDirectives)>> {
+    ) -> InputOutcome<Option<(Vec<SignedDirective>, SentDirectives)>> {
         self.core.turn(at, |core, out| {
             core.streams(out).next_directives(stream, sent)
         })
     }
 
     /// Records that a control stream was closed.
-    pub fn close_control_stream(&mut self, at: Moment, stream: &ControlStream) -> Outcome<()> {
+    pub fn close_control_stream(&mut self, at: Moment, stream: &ControlStream) -> InputOutcome<()> {
         self.core
             .turn(at, |core, out| core.streams(out).close(stream))
     }
@@ -175,7 +175,7 @@ impl NodeInputs<'_> {
         at: Moment,
         signed: VerifiedCaller,
         answer: ControlAnswer,
-    ) -> Outcome<Result<(), CallError>> {
+    ) -> InputOutcome<Result<(), CallError>> {
         self.core.turn(at, |core, out| {
             let label = answer.node_id.clone();
             if let Some((answer, refusal)) = core.streams(out).on_answer(signed, answer)? {

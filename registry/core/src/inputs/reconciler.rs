@@ -16,7 +16,7 @@ use crate::{
     },
     types::{
         cluster_event::ClusterEvent,
-        effect::{Moment, Outcome, TurnOutput},
+        effect::{EffectCollector, InputOutcome, Moment},
         instance::RuntimeCommand,
         plan::{Plan, PlanAction, SeatChange},
     },
@@ -30,7 +30,7 @@ pub struct ReconcilerInputs<'a> {
 
 impl ReconcilerInputs<'_> {
     /// Returns the current plan. Each new reason for waiting becomes one event.
-    pub fn plan(&mut self, at: Moment) -> Outcome<Plan> {
+    pub fn plan(&mut self, at: Moment) -> InputOutcome<Plan> {
         self.core.turn(at, |core, out| {
             let is_starting = core.cluster.kernel.fleet.was_shut_down();
             core.cluster.kernel.fleet.note_startup(is_starting, out);
@@ -41,8 +41,8 @@ impl ReconcilerInputs<'_> {
                 core.cluster.kernel.disruption.clear_waiting_members();
             }
 
-            let previous = std::mem::replace(&mut core.waiting, plan.waiting.clone());
-            for waiting in &plan.waiting {
+            let previous = std::mem::replace(&mut core.waiting, plan.wait_reasons.clone());
+            for waiting in &plan.wait_reasons {
                 let is_repeated = previous.iter().any(|other| waiting.repeats(other));
                 if !waiting.is_transient() && !is_repeated {
                     out.event(&ClusterEvent::Waiting(waiting.clone()));
@@ -57,7 +57,7 @@ impl ReconcilerInputs<'_> {
         &mut self,
         at: Moment,
         action: PlanAction,
-    ) -> Outcome<Option<RuntimeCommand>> {
+    ) -> InputOutcome<Option<RuntimeCommand>> {
         self.core.turn(at, |core, out| match action {
             PlanAction::Start(label) => start_instance(core, &label, out),
             PlanAction::Stop(label) => {
@@ -97,7 +97,7 @@ impl ReconcilerInputs<'_> {
     }
 
     /// Takes the steps of a recovery that are due.
-    pub fn advance_recovery(&mut self, at: Moment) -> Outcome<()> {
+    pub fn advance_recovery(&mut self, at: Moment) -> InputOutcome<()> {
         self.core.turn(at, |core, out| core.healing(out).recover())
     }
 
@@ -107,26 +107,33 @@ impl ReconcilerInputs<'_> {
         at: Moment,
         members: Vec<Member>,
         why: SeatChange,
-    ) -> Outcome<()> {
+    ) -> InputOutcome<()> {
         self.core
             .turn(at, |core, out| core.records(out).propose(members, why))
     }
 }
 
 /// Starts a managed node, with the release that the upgrades assign to it.
-fn start_instance(core: &mut Core, label: &NodeId, out: &mut TurnOutput) -> Option<RuntimeCommand> {
+fn start_instance(
+    core: &mut Core,
+    label: &NodeId,
+    out: &mut EffectCollector,
+) -> Option<RuntimeCommand> {
     let record = &core.cluster.kernel.fleet.managed().get(label)?.record;
     let release = core.cluster.upgrades.release_for(record);
 
     let mut command = core.instances(out).start(label, release);
     if let Some(RuntimeCommand::Spawn(spec)) = &mut command {
-        spec.release = core.cluster.upgrades.for_runtime(spec.release.as_deref());
+        spec.program_path_or_image = core
+            .cluster
+            .upgrades
+            .for_runtime(spec.program_path_or_image.as_deref());
     }
     command
 }
 
 /// Moves the maintenance of a zone to its next stage, once the current stage is complete.
-fn advance_maintenance(core: &mut Core, out: &mut TurnOutput) {
+fn advance_maintenance(core: &mut Core, out: &mut EffectCollector) {
     let Some(reservation) = core.cluster.maintenance.reservation().cloned() else {
         return;
     };
@@ -134,7 +141,7 @@ fn advance_maintenance(core: &mut Core, out: &mut TurnOutput) {
 
     let is_complete = core
         .views()
-        .zone_check(out.at.now)
+        .zone_check(out.input_time.now)
         .is_some_and(|check| requests::is_complete(&check, &reservation));
     if is_complete {
         requests::advance(&mut core.cluster, reservation, out);

@@ -11,12 +11,14 @@ use crate::{
         history::{expiry, volumes},
         upgrades::setting::{self, ReleaseSetting},
     },
-    kernel::{handlers::inventory::ListingHandler, membership::disruption::DisruptionBudget},
+    kernel::{
+        handlers::inventory::RuntimeListingHandler, membership::disruption::DisruptionBudget,
+    },
     types::{
         call::CallError,
         cluster_event::ClusterEvent,
         disks::{DiskEvent, VolumeToExpand},
-        effect::{Effect, Moment, Outcome},
+        effect::{Effect, InputOutcome, Moment},
         instance::{
             CrashCause, Instance, InstanceExit, ListedInstance, RuntimeCapabilities, RuntimeChange,
         },
@@ -31,7 +33,11 @@ pub struct RuntimeInputs<'a> {
 
 impl RuntimeInputs<'_> {
     /// Records what the runtime can do. The runtime need not have answered a call yet.
-    pub fn set_capabilities(&mut self, at: Moment, runtime: RuntimeCapabilities) -> Outcome<()> {
+    pub fn set_capabilities(
+        &mut self,
+        at: Moment,
+        runtime: RuntimeCapabilities,
+    ) -> InputOutcome<()> {
         self.core.turn(at, |core, _| {
             if runtime.starts_nodes {
                 core.cluster.kernel.fleet.enable_runtime();
@@ -42,7 +48,7 @@ impl RuntimeInputs<'_> {
 
     /// Records the fault of the runtime, or that there is none. Only a change of its code is an
     /// event.
-    pub fn set_fault(&mut self, at: Moment, fault: Option<Notice>) -> Outcome<()> {
+    pub fn set_fault(&mut self, at: Moment, fault: Option<Notice>) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             let code = fault.as_ref().map(|fault| &fault.code);
             let previous_code = core.runtime_fault.as_ref().map(|fault| &fault.code);
@@ -58,14 +64,14 @@ impl RuntimeInputs<'_> {
     }
 
     /// Records why the runtime could not start a new node now, or that it could.
-    pub fn preflight_checked(&mut self, at: Moment, fault: Option<Notice>) -> Outcome<()> {
+    pub fn preflight_checked(&mut self, at: Moment, fault: Option<Notice>) -> InputOutcome<()> {
         self.core.turn(at, |core, _| {
             core.cluster.kernel.fleet.note_preflight(fault, at.now);
         })
     }
 
     /// Follows the release in the settings of a runtime whose deployment declares one.
-    pub fn declare_release(&mut self, at: Moment, declared: ReleaseSetting) -> Outcome<()> {
+    pub fn declare_release(&mut self, at: Moment, declared: ReleaseSetting) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             setting::follow(&mut core.upgrader(out), declared);
         })
@@ -87,9 +93,9 @@ impl RuntimeInputs<'_> {
         at: Moment,
         found: Vec<ListedInstance>,
         missed: bool,
-    ) -> Outcome<Result<Vec<Instance>, CallError>> {
+    ) -> InputOutcome<Result<Vec<Instance>, CallError>> {
         self.core.turn(at, |core, out| {
-            let mut inventory = ListingHandler {
+            let mut inventory = RuntimeListingHandler {
                 state: &mut core.cluster.kernel,
                 memory: &mut core.sightings,
                 out,
@@ -102,7 +108,7 @@ impl RuntimeInputs<'_> {
     }
 
     /// Handles the change of one instance.
-    pub fn instance_changed(&mut self, at: Moment, change: RuntimeChange) -> Outcome<()> {
+    pub fn instance_changed(&mut self, at: Moment, change: RuntimeChange) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             let since = core.sightings.running_since(at.now);
             core.instances(out).on_runtime_change(change, since);
@@ -110,7 +116,7 @@ impl RuntimeInputs<'_> {
     }
 
     /// Records that the runtime completed [`Command::Spawn`](crate::instance::RuntimeCommand::Spawn).
-    pub fn spawned(&mut self, at: Moment, instance: Instance) -> Outcome<()> {
+    pub fn spawned(&mut self, at: Moment, instance: Instance) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             core.cluster.kernel.fleet.note_spawned(instance, out);
         })
@@ -118,7 +124,7 @@ impl RuntimeInputs<'_> {
 
     /// Records that the runtime could not start a node. The start is retried with a growing
     /// back-off.
-    pub fn spawn_failed(&mut self, at: Moment, label: &NodeId, fault: Notice) -> Outcome<()> {
+    pub fn spawn_failed(&mut self, at: Moment, label: &NodeId, fault: Notice) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             let crash = CrashCause::StartFailed { fault };
             core.instances(out)
@@ -128,7 +134,7 @@ impl RuntimeInputs<'_> {
 
     /// Records that the runtime completed [`Command::Remove`](crate::instance::RuntimeCommand::Remove).
     /// `has_data` says whether data of the node is left.
-    pub fn removed(&mut self, at: Moment, label: &NodeId, has_data: bool) -> Outcome<()> {
+    pub fn removed(&mut self, at: Moment, label: &NodeId, has_data: bool) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             if has_data {
                 expiry::keep(&mut core.cluster, label, out);
@@ -139,21 +145,21 @@ impl RuntimeInputs<'_> {
 
     /// Records that the runtime completed
     /// [`Command::DestroyKey`](crate::instance::RuntimeCommand::DestroyKey).
-    pub fn key_destroyed(&mut self, at: Moment, label: &NodeId) -> Outcome<()> {
+    pub fn key_destroyed(&mut self, at: Moment, label: &NodeId) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             core.cluster.retention.key_destroyed(label, out);
         })
     }
 
     /// Records that the runtime completed [`Command::Erase`](crate::instance::RuntimeCommand::Erase).
-    pub fn erased(&mut self, at: Moment, label: &NodeId) -> Outcome<()> {
+    pub fn erased(&mut self, at: Moment, label: &NodeId) -> InputOutcome<()> {
         self.core
             .turn(at, |core, out| core.cluster.retention.erased(label, out))
     }
 
     /// Records that the runtime could not destroy a node's key or erase its data. The command is
     /// retried later.
-    pub fn disposal_failed(&mut self, at: Moment, label: &NodeId) -> Outcome<()> {
+    pub fn disposal_failed(&mut self, at: Moment, label: &NodeId) -> InputOutcome<()> {
         self.core
             .turn(at, |core, out| core.cluster.retention.postpone(label, out))
     }
@@ -169,10 +175,10 @@ impl RuntimeInputs<'_> {
     }
 
     /// Records that the runtime accepted a request to expand a node's volume to `bytes`.
-    pub fn volume_expanding(&mut self, at: Moment, node: NodeId, bytes: u64) -> Outcome<()> {
+    pub fn volume_expanding(&mut self, at: Moment, node: NodeId, bytes: u64) -> InputOutcome<()> {
         let event = DiskEvent::VolumeExpanding {
             node,
-            mib: bytes >> 20,
+            requested_size_mib: bytes >> 20,
         };
         self.core
             .turn(at, |_, out| out.event(&ClusterEvent::Disk(event)))
@@ -196,7 +202,7 @@ impl RuntimeInputs<'_> {
         &mut self,
         at: Moment,
         budget: DisruptionBudget,
-    ) -> Outcome<()> {
+    ) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             if core.cluster.kernel.disruption.on_budget_applied(budget) {
                 out.push(Effect::Replan);

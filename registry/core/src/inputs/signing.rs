@@ -9,7 +9,7 @@ use super::Core;
 use crate::{
     Now,
     kernel::signatures,
-    types::effect::{Moment, Outcome},
+    types::effect::{InputOutcome, Moment},
 };
 
 /// The exchange with an external signer. [`Core::signing`] returns this handle.
@@ -37,7 +37,7 @@ impl SigningInputs<'_> {
         at: Moment,
         number: Epoch,
         signature: Signature,
-    ) -> Outcome<()> {
+    ) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
             let authority = core.authority_key();
             let state = &mut core.cluster.kernel;

@@ -13,8 +13,8 @@ mod stops;
 use std::time::Duration;
 
 use axolotl_common::{
-    KeyPair, Member, ProcessId, Versions, VolumeId,
-    genesis::{GenesisTemplate, Timing, chain_config},
+    KeyPair, Member, ProcessId, SupportedVersions, VolumeId,
+    genesis::{ConsensusTiming, GenesisTemplate, chain_config},
     registry_api::{
         ControlAnswer, EndorsementRequest, OwnerChange, RegisterRequest, RegisterResponse, Role,
         RuntimeInfo, StatusResponse,
@@ -35,7 +35,7 @@ use crate::{
         refusal::CallRefusal,
         rights::SeatApproval,
         rules::ClusterRules,
-        stored::{StoredEpoch, WriteRefusal},
+        stored::{StoreWriteRefusal, StoredEpochState},
     },
 };
 
@@ -48,7 +48,7 @@ pub(crate) fn key(i: u8) -> KeyPair {
 fn settings() -> CoreSettings {
     CoreSettings {
         rules: ClusterRules::for_validators(NODES.into()),
-        genesis: GenesisTemplate::development(&Timing::default()),
+        genesis: GenesisTemplate::development(&ConsensusTiming::default()),
         authority: key(99).into(),
         appointment: None,
     }
@@ -62,7 +62,7 @@ pub(crate) struct Disk {
 
 impl Disk {
     /// Performs the effects up to the write that fails; `None` when one did.
-    fn settle<T>(&mut self, outcome: Outcome<T>) -> Option<T> {
+    fn settle<T>(&mut self, outcome: InputOutcome<T>) -> Option<T> {
         for effect in outcome.effects {
             if let Effect::Persist(write) = effect {
                 self.left = self.left.checked_sub(1)?;
@@ -96,7 +96,7 @@ impl<'a> Life<'a> {
         Some(Self { disk, core, at })
     }
 
-    fn input<T>(&mut self, input: impl FnOnce(&mut Core, Moment) -> Outcome<T>) -> Option<T> {
+    fn input<T>(&mut self, input: impl FnOnce(&mut Core, Moment) -> InputOutcome<T>) -> Option<T> {
         self.at.now += Duration::from_millis(10);
         self.at.wall_ms += 10;
         let outcome = input(&mut self.core, self.at);
@@ -126,9 +126,9 @@ impl<'a> Life<'a> {
                 };
                 let instance = Instance {
                     node: spec.node,
-                    generation: spec.generation,
+                    spawn_attempt: spec.spawn_attempt,
                     info: RuntimeInfo::Process { pid: 1 },
-                    token: format!("{}/{}", spec.number, spec.generation),
+                    runtime_handle: format!("{}/{}", spec.node_number, spec.spawn_attempt),
                     public_rpc_url: None,
                     machine: None,
                 };
@@ -143,18 +143,18 @@ impl<'a> Life<'a> {
     }
 
     fn register(&mut self, i: u8) -> Option<RegisterResponse> {
-        self.register_with(i, Versions::default())
+        self.register_with(i, SupportedVersions::default())
     }
 
-    fn register_with(&mut self, i: u8, versions: Versions) -> Option<RegisterResponse> {
+    fn register_with(&mut self, i: u8, versions: SupportedVersions) -> Option<RegisterResponse> {
         let signed = VerifiedCaller {
             key: key(i).public(),
-            counter: self.at.wall_ms,
+            request_counter: self.at.wall_ms,
         };
         let token = TokenId::Instance(NodeId::numbered(i.into()));
         let request = RegisterRequest {
             node_id: Some(NodeId::numbered(i.into())),
-            is_leader: i == 1,
+            wants_first_seat: i == 1,
             role: Role::Validator,
             volume_id: VolumeId([i; 16]),
             incarnation: 1,
@@ -219,7 +219,7 @@ fn a_restarted_registry_completes_setup_after_a_crash_at_any_store_write() {
         );
         assert_eq!(machine.len(), usize::from(NODES), "write {left}: a double");
         let stored = &disk.stored;
-        assert_eq!((stored.records.len(), stored.nodes.len()), (1, 4));
+        assert_eq!((stored.epoch_records.len(), stored.nodes.len()), (1, 4));
         assert!(stored.managed.values().all(|node| node.instance.is_some()));
         if is_whole {
             assert!(left > 15, "{left} writes were enough");
@@ -285,10 +285,14 @@ fn a_node_that_crashes_before_any_validator_registers_is_restarted_after_a_delay
     assert!(live(&mut disk, 1, &mut machine).0);
     let mut life = Life::start(&mut disk, 2).unwrap();
     life.reconcile(&mut machine).unwrap();
-    let Instance { node, token, .. } = machine[0].instance.clone();
+    let Instance {
+        node,
+        runtime_handle: token,
+        ..
+    } = machine[0].instance.clone();
     let ended = RuntimeChange::Ended {
         node: node.clone(),
-        token,
+        runtime_handle: token,
         exit: InstanceExit::Crash(CrashCause::ExitStatusUnknown),
     };
     life.input(|core, at| core.runtime().instance_changed(at, ended))
@@ -311,13 +315,17 @@ fn a_late_start_event_does_not_make_an_ordered_stop_look_like_a_manual_stop() {
     let mut life = Life::start(&mut disk, 1).unwrap();
     life.reconcile(&mut machine).unwrap();
     let found = machine[0].clone();
-    let Instance { node, token, .. } = found.instance.clone();
+    let Instance {
+        node,
+        runtime_handle: token,
+        ..
+    } = found.instance.clone();
     let stop = PlanAction::Stop(node.clone());
     life.input(|core, at| core.reconciler().start_action(at, stop))
         .unwrap();
     let ended = RuntimeChange::Ended {
         node: node.clone(),
-        token,
+        runtime_handle: token,
         exit: InstanceExit::Clean,
     };
     for change in [RuntimeChange::Started(found), ended] {
@@ -336,8 +344,8 @@ fn the_store_refuses_a_second_record_for_an_epoch_and_a_record_of_an_old_ballot(
         left: usize::MAX,
     };
     assert!(live(&mut disk, 1, &mut Vec::new()).0);
-    let signed = Box::new(disk.stored.records.values().next().unwrap().clone());
-    let epoch = StoredEpoch::default();
+    let signed = Box::new(disk.stored.epoch_records.values().next().unwrap().clone());
+    let epoch = StoredEpochState::default();
     let before = disk.stored.clone();
     let again = StoreWrite::Record {
         signed: signed.clone(),
@@ -345,9 +353,9 @@ fn the_store_refuses_a_second_record_for_an_epoch_and_a_record_of_an_old_ballot(
     };
     assert_eq!(
         disk.stored.write(&again),
-        Err(WriteRefusal::WrittenOnce("records"))
+        Err(StoreWriteRefusal::WrittenOnce("records"))
     );
-    let start = before.starts.keys().next().copied().unwrap();
+    let start = before.registry_starts.keys().next().copied().unwrap();
     let ballot = axolotl_common::recovery::Ballot { start, attempt: 1 };
     let stale = StoreWrite::RecoveryRecord {
         ballot,
@@ -356,7 +364,7 @@ fn the_store_refuses_a_second_record_for_an_epoch_and_a_record_of_an_old_ballot(
     };
     assert_eq!(
         disk.stored.write(&stale),
-        Err(WriteRefusal::OldBallot(ballot))
+        Err(StoreWriteRefusal::OldBallot(ballot))
     );
     assert_eq!(disk.stored, before, "a refused write changes nothing");
 }
@@ -364,8 +372,8 @@ fn the_store_refuses_a_second_record_for_an_epoch_and_a_record_of_an_old_ballot(
 #[test]
 fn a_genesis_has_compact_storage_unless_a_validator_would_refuse_it() {
     for (last, is_compact) in [
-        (Versions::of_this_program(1), true),
-        (Versions::default(), false),
+        (SupportedVersions::of_this_program(1), true),
+        (SupportedVersions::default(), false),
     ] {
         let mut disk = Disk {
             stored: StoreContents::default(),
@@ -374,7 +382,8 @@ fn a_genesis_has_compact_storage_unless_a_validator_would_refuse_it() {
         let mut life = Life::start(&mut disk, 1).unwrap();
         life.reconcile(&mut Vec::new()).unwrap();
         for i in 1..NODES {
-            life.register_with(i, Versions::of_this_program(1)).unwrap();
+            life.register_with(i, SupportedVersions::of_this_program(1))
+                .unwrap();
         }
         life.register_with(NODES, last).unwrap();
         let chain = life.core.state().membership.chain().unwrap();

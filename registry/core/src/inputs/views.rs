@@ -3,8 +3,9 @@
 use axolotl_common::{
     Hash, NodeId, PublicKey,
     registry_api::{
-        ArchiveReceipt, BackupSource, DiscoverResponse, Event, IncidentsResponse, KnownArchive,
-        MembershipResponse, Notice, SampleRange, SamplesResponse, TokensResponse,
+        ArchiveProgressResponse, BackupSource, DiscoverResponse, Event, IncidentsResponse,
+        KnownArchive, MembershipResponse, Notice, SampleTimeRange, TimeSeriesResponse,
+        TokensResponse,
     },
 };
 
@@ -63,9 +64,9 @@ impl<'a> CoreViews<'a> {
     pub fn samples(
         &self,
         at: Moment,
-        range: SampleRange,
+        range: SampleTimeRange,
         nodes: Option<&[NodeId]>,
-    ) -> SamplesResponse {
+    ) -> TimeSeriesResponse {
         self.core.monitor.samples(at, range, nodes)
     }
 
@@ -101,11 +102,17 @@ impl<'a> CoreViews<'a> {
     }
 
     /// Returns the answer to `POST /backup/progress`.
-    pub fn archive_receipt(&self, revision: Hash) -> ArchiveReceipt {
-        ArchiveReceipt {
-            revision,
-            old_copy: frontier::unreached_archive(&self.core.cluster.kernel).is_some(),
-            disown: self.core.cluster.kernel.archives.timeline_to_disown(),
+    pub fn archive_receipt(&self, revision: Hash) -> ArchiveProgressResponse {
+        ArchiveProgressResponse {
+            registry_backup_revision: revision,
+            is_site_behind_archive: frontier::unreached_archive(&self.core.cluster.kernel)
+                .is_some(),
+            timeline_to_disown: self
+                .core
+                .cluster
+                .kernel
+                .backup_archive_reports
+                .timeline_to_disown(),
         }
     }
 

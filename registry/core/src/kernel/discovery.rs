@@ -111,13 +111,14 @@ pub(crate) fn health(
         proofs: head
             .map(|head| frontier::proofs_for(state, key, head.epoch))
             .unwrap_or_default(),
-        held: head.is_some_and(|head| frontier::keeps_holding(state, head.epoch)),
-        wanted_ends,
-        readers: Vec::new(),
-        joining,
+        must_keep_holding_votes: head
+            .is_some_and(|head| frontier::keeps_holding(state, head.epoch)),
+        epochs_lacking_end_certificate: wanted_ends,
+        history_offers: Vec::new(),
+        joining_nodes: joining,
         certificate: certificate.cloned().map(Box::new),
         node_id: label.clone(),
-        counted,
+        counted_as_heartbeat: counted,
         state: verdict.state,
         last_seen: rfc3339(node.volatile.last_seen_wall_ms),
         epoch: state
@@ -174,7 +175,7 @@ fn reporting_nodes(state: &KernelState, now: Now) -> Vec<&Node> {
         }
     }
 
-    nodes.sort_by_key(|node| node.record.number);
+    nodes.sort_by_key(|node| node.record.node_number);
     nodes
 }
 
@@ -218,7 +219,7 @@ pub(crate) fn tokens_response(state: &KernelState) -> TokensResponse {
     };
     TokensResponse {
         join_token: state.tokens.join_token().cloned(),
-        validators: state.tokens.issued().values().map(status_of).collect(),
+        validator_tokens: state.tokens.issued().values().map(status_of).collect(),
     }
 }
 
@@ -237,10 +238,11 @@ pub(crate) fn membership(
         quorum: chain
             .map(|chain| chain.validators.quorum())
             .unwrap_or_default(),
-        pending: chain.and_then(|chain| Some(chain.pending.as_ref()?.record.number)),
+        pending_record_epoch: chain
+            .and_then(|chain| Some(chain.pending_epoch_record.as_ref()?.record.number)),
         recovery,
         records: chain
-            .map(|chain| chain.records.values().rev().cloned().collect())
+            .map(|chain| chain.epoch_records.values().rev().cloned().collect())
             .unwrap_or_default(),
     }
 }
@@ -257,7 +259,7 @@ pub(crate) fn peers(state: &KernelState) -> Vec<PeerEntry> {
             record.superseded_by.is_none() && access::check_access(state, record).is_ok()
         })
         .collect();
-    records.sort_by_key(|record| record.number);
+    records.sort_by_key(|record| record.node_number);
 
     records
         .into_iter()

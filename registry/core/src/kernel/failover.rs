@@ -4,11 +4,11 @@
 //! The *active* replica is the one that holds the *leader key* in etcd. A failover is a restart of
 //! the registry on the same store, so two things must hold:
 //!
-//! - **There is one writer.** Every write carries the [`EtcdWriteGuard`]s of its [`ReplicaTerm`],
+//! - **There is one writer.** Every write carries the [`EtcdWriteGuard`]s of its [`ReplicaLeadershipPeriod`],
 //!   and etcd commits it only if they hold.
 //! - **The store is the newest.** The registry's *lease*, which names the newest ballot, normally
 //!   proves that. But this lease is in etcd too, so a restored snapshot of etcd would vouch for
-//!   itself. Each replica therefore keeps a [`Witness`] outside etcd: its own record of what it
+//!   itself. Each replica therefore keeps a [`StoreWitness`] outside etcd: its own record of what it
 //!   last saw there. The active replica writes to the store every [`WRITE_INTERVAL`].
 //!
 //! A witness cannot detect a snapshot that ends exactly where its own knowledge ends.
@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     mutant,
     types::{
-        recovery_state::{BallotState, StoreProvenance},
+        recovery_state::{RecoveryBallotState, StoreProvenance},
         stored::StoreWrite,
     },
 };
@@ -58,16 +58,16 @@ pub enum EtcdWriteGuard {
 
 /// One period in which a replica holds the leader key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct ReplicaTerm {
+pub struct ReplicaLeadershipPeriod {
     /// Revision at which this replica created the leader key.
     pub leader_key_revision: Revision,
     /// Id of the etcd lease to which the leader key is attached.
     pub lease_id: i64,
     /// Revision of the last write that this replica loaded or made.
-    pub last_write: Revision,
+    pub last_write_revision: Revision,
 }
 
-impl ReplicaTerm {
+impl ReplicaLeadershipPeriod {
     /// Returns the conditions of the next write.
     pub fn guards(&self) -> Vec<EtcdWriteGuard> {
         if mutant!(DeposedLeaderWrites) {
@@ -78,7 +78,7 @@ impl ReplicaTerm {
             EtcdWriteGuard::LeaderKeyCreatedAt(self.leader_key_revision),
             EtcdWriteGuard::LeaderLease(self.lease_id),
             // A restored snapshot may contain this term's leader key, and pass the other guards.
-            EtcdWriteGuard::LastWriteAt(self.last_write),
+            EtcdWriteGuard::LastWriteAt(self.last_write_revision),
         ]
     }
 }
@@ -87,7 +87,8 @@ impl ReplicaTerm {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct StorePosition {
     /// Id of the etcd cluster.
-    pub cluster: u64,
+    #[serde(rename = "cluster")]
+    pub etcd_cluster_id: u64,
     /// When `axolotl` created, moved or restored the store, in milliseconds since 1970. Each of
     /// these operations deletes the lease.
     pub created_ms: u64,
@@ -108,36 +109,39 @@ pub enum StoreRollback {
     #[error("it is older than the store that this replica used before")]
     Superseded,
     /// The store is in another etcd cluster.
-    #[error("etcd's cluster id changed from {seen:x} to {found:x}")]
+    #[error("etcd's cluster id changed from {previous_cluster_id:x} to {current_cluster_id:x}")]
     OtherCluster {
         /// The id that the replica has seen.
-        seen: u64,
+        previous_cluster_id: u64,
         /// The id that the replica finds now.
-        found: u64,
+        current_cluster_id: u64,
     },
     /// The store lacks writes that the replica has seen.
-    #[error("its revision fell from {seen} to {found}")]
+    #[error("its revision fell from {previous_revision} to {current_revision}")]
     RevisionFell {
         /// The revision that the replica has seen.
-        seen: Revision,
+        previous_revision: Revision,
         /// The revision that the replica finds now.
-        found: Revision,
+        current_revision: Revision,
     },
 }
 
 /// What one replica has seen of the store. It is durable before the replica acts on it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Witness {
+pub struct StoreWitness {
     /// The newest position of the store that this replica has seen.
-    highest: Option<StorePosition>,
+    #[serde(rename = "highest")]
+    newest_seen_position: Option<StorePosition>,
     /// When the request that found this position was sent, in milliseconds since 1970.
-    asked_ms: u64,
+    #[serde(rename = "asked_ms")]
+    position_requested_ms: u64,
     /// Whether this replica watched the store being written, and has missed nothing since. That
     /// proves the store to be live: a snapshot can contain a leader key, but nothing writes to it.
-    saw_write: bool,
+    #[serde(rename = "saw_write")]
+    saw_live_write: bool,
 }
 
-impl Witness {
+impl StoreWitness {
     /// Records the position of the store that a request to etcd has found.
     ///
     /// `request_ms` spans from before the request to after its response. It must come from the wall
@@ -151,27 +155,28 @@ impl Witness {
         found: StorePosition,
         request_ms: Range<u64>,
     ) -> Result<(), StoreRollback> {
-        if let Some(previous) = self.highest {
+        if let Some(previous) = self.newest_seen_position {
             if !mutant!(RollbackIgnored) {
                 check_no_rollback(previous, found)?;
             }
 
-            let read_gap = Duration::from_millis(request_ms.end.abs_diff(self.asked_ms));
+            let read_gap =
+                Duration::from_millis(request_ms.end.abs_diff(self.position_requested_ms));
             let new_revisions = found.last_write.saturating_sub(previous.last_write);
             let is_same_store = found.created_ms == previous.created_ms;
-            self.saw_write = if !is_same_store {
+            self.saw_live_write = if !is_same_store {
                 false
             } else if read_gap <= MAX_READ_GAP || mutant!(MissedWritesTrusted) {
-                self.saw_write || new_revisions > 0
+                self.saw_live_write || new_revisions > 0
             } else {
                 // After a long gap, a higher revision proves nothing. A snapshot that was taken
                 // while this replica was not watching would also be ahead of it.
-                self.saw_write && new_revisions <= MAX_MISSED_REVISIONS
+                self.saw_live_write && new_revisions <= MAX_MISSED_REVISIONS
             };
         }
 
-        self.highest = Some(found);
-        self.asked_ms = request_ms.start;
+        self.newest_seen_position = Some(found);
+        self.position_requested_ms = request_ms.start;
         Ok(())
     }
 
@@ -180,19 +185,19 @@ impl Witness {
     /// Otherwise it cannot tell the store from a restored snapshot, and its first write must delete
     /// the lease. A quorum of validators then has to accept the replica before it may recover.
     pub fn trusts_lease(&self) -> bool {
-        self.saw_write || mutant!(UnwitnessedLeaseTrusted)
+        self.saw_live_write || mutant!(UnwitnessedLeaseTrusted)
     }
 
     /// Returns the write that must accompany the deletion of an untrusted lease while a recovery is
     /// open. The write marks the store as restored, so that only a takeover can continue the
     /// recovery: if the store is a snapshot, that recovery may have signed its record since.
-    pub fn suspend_recovery(&self, ballots: &BallotState) -> Option<StoreWrite> {
+    pub fn suspend_recovery(&self, ballots: &RecoveryBallotState) -> Option<StoreWrite> {
         let is_recovery_open = ballots.intent.is_some();
         if !is_recovery_open || self.trusts_lease() || mutant!(UnwitnessedRecoveryResumed) {
             return None;
         }
 
-        Some(StoreWrite::BallotState(BallotState {
+        Some(StoreWrite::BallotState(RecoveryBallotState {
             provenance: StoreProvenance::Restored,
             ..ballots.clone()
         }))
@@ -201,7 +206,9 @@ impl Witness {
     /// Returns how long the leader key must be vacant before this replica campaigns for it. A
     /// replica that would have to delete the lease lets those that can trust it go first.
     pub fn campaign_delay(&self) -> Duration {
-        let has_chain = self.highest.is_some_and(|position| position.has_chain);
+        let has_chain = self
+            .newest_seen_position
+            .is_some_and(|position| position.has_chain);
         if has_chain && !self.trusts_lease() {
             CAMPAIGN_DELAY
         } else {
@@ -214,7 +221,7 @@ impl Witness {
 /// counter outside the store has recorded. It must be the process's first write. The store must not
 /// act as if it were current, because a lost write may have been a revocation or a signed record.
 pub fn fence_lost_writes(
-    ballots: &BallotState,
+    ballots: &RecoveryBallotState,
     writes_in_store: u64,
     writes_counted_outside: u64,
 ) -> Option<StoreWrite> {
@@ -222,9 +229,9 @@ pub fn fence_lost_writes(
         return None;
     }
 
-    Some(StoreWrite::BallotState(BallotState {
+    Some(StoreWrite::BallotState(RecoveryBallotState {
         provenance: StoreProvenance::Restored,
-        lost_writes: true,
+        store_rollback_detected: true,
         ..ballots.clone()
     }))
 }
@@ -243,16 +250,16 @@ fn check_no_rollback(previous: StorePosition, found: StorePosition) -> Result<()
         return Err(StoreRollback::Superseded);
     }
 
-    if found.cluster != previous.cluster {
+    if found.etcd_cluster_id != previous.etcd_cluster_id {
         return Err(StoreRollback::OtherCluster {
-            seen: previous.cluster,
-            found: found.cluster,
+            previous_cluster_id: previous.etcd_cluster_id,
+            current_cluster_id: found.etcd_cluster_id,
         });
     }
     if found.last_write < previous.last_write {
         return Err(StoreRollback::RevisionFell {
-            seen: previous.last_write,
-            found: found.last_write,
+            previous_revision: previous.last_write,
+            current_revision: found.last_write,
         });
     }
     Ok(())

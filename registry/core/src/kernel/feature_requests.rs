@@ -11,7 +11,7 @@ use crate::Now;
 
 /// The current requests of all features.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct FeatureRequests {
+pub(crate) struct FeaturePlannerRequests {
     /// A zone whose nodes are expected to be down for maintenance. `observe::cordon` decides how
     /// far the request is honoured.
     pub(crate) cordon: Option<CordonRequest>,
@@ -34,10 +34,10 @@ pub(crate) struct CordonRequest {
     /// The nodes whose absence is to be tolerated.
     pub(crate) nodes: Vec<NodeId>,
     /// Whether the zone's seats are to move to other zones.
-    pub(crate) moves_seats: bool,
+    pub(crate) evacuates_validators: bool,
 }
 
-impl FeatureRequests {
+impl FeaturePlannerRequests {
     /// Returns until when an instance may be down without being replaced.
     pub(crate) fn restart_grace_until(&self, instance: &NodeId) -> Option<Now> {
         let (excused_instance, until) = self.restart_grace.as_ref()?;

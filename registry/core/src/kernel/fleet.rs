@@ -28,10 +28,10 @@ use crate::{
     Now, mutant,
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, MetricEvent, TurnOutput},
+        effect::{Effect, EffectCollector, MetricEvent},
         instance::{
-            CrashCause, EndCause, Instance, InstanceEnd, InstanceExit, InstanceOrigin,
-            ListedInstance, ManagedRecord,
+            CrashCause, Instance, InstanceEnd, InstanceEndCause, InstanceExit, InstanceOrigin,
+            ListedInstance, StoredManagedNode,
         },
         node::NodeRecord,
         reason::DeliberateStop,
@@ -64,7 +64,7 @@ pub struct Fleet {
     /// Highest node number that is reserved, so that it is never assigned again.
     highest_reserved_number: u64,
     /// Whether the registry has a runtime that starts and stops nodes.
-    runs_nodes: bool,
+    runtime_starts_nodes: bool,
     is_shut_down: bool,
     /// Whether the store records a shutdown. It does until the next start has brought every node
     /// back.
@@ -83,7 +83,7 @@ pub struct Fleet {
     /// Why the runtime's own check says that it cannot start a new node.
     preflight_fault: Option<Notice>,
     /// Nodes whose data the runtime holds, and that this store did not create.
-    orphans: Option<Vec<NodeId>>,
+    nodes_with_orphaned_data: Option<Vec<NodeId>>,
 }
 
 impl Fleet {
@@ -105,7 +105,7 @@ impl Fleet {
         };
         Self {
             managed,
-            highest_reserved_number: stored.highest_number,
+            highest_reserved_number: stored.highest_node_number,
             is_shutdown_stored: stored.is_shut_down,
             stop_grace,
             ..Self::default()
@@ -129,7 +129,7 @@ impl Fleet {
     /// ignore reports about older instances.
     pub(crate) fn managed_with_token(&self, label: &NodeId, token: &str) -> Option<&ManagedNode> {
         let managed = self.managed.get(label)?;
-        (managed.record.instance.as_ref()?.token == token).then_some(managed)
+        (managed.record.instance.as_ref()?.runtime_handle == token).then_some(managed)
     }
 
     /// Returns whether a listed instance is older than the one on record. Such an instance appears
@@ -143,8 +143,8 @@ impl Fleet {
             .get(&listed.instance.node)
             .and_then(|managed| managed.record.instance.as_ref())
             .is_some_and(|recorded| {
-                listed.instance.generation < recorded.generation
-                    && listed.instance.token != recorded.token
+                listed.instance.spawn_attempt < recorded.spawn_attempt
+                    && listed.instance.runtime_handle != recorded.runtime_handle
             })
     }
 
@@ -155,7 +155,7 @@ impl Fleet {
 
     /// Returns whether the registry has a runtime that starts and stops nodes.
     pub(crate) fn runs_nodes(&self) -> bool {
-        self.runs_nodes
+        self.runtime_starts_nodes
     }
 
     /// Returns whether every node is being stopped.
@@ -218,7 +218,7 @@ impl Fleet {
     /// Returns the nodes whose data the runtime holds, and that this store did not create. Returns
     /// `None` before the runtime's first listing.
     pub(crate) fn orphans(&self) -> Option<&[NodeId]> {
-        self.orphans.as_deref()
+        self.nodes_with_orphaned_data.as_deref()
     }
 
     /// Returns why the runtime's own check says that it cannot start a new node.
@@ -258,10 +258,10 @@ impl Fleet {
     }
 
     /// Lifts a deliberate stop and the back-off, so that the next plan starts the node.
-    pub(crate) fn revive(&mut self, label: &NodeId, out: &mut TurnOutput) {
+    pub(crate) fn revive(&mut self, label: &NodeId, out: &mut EffectCollector) {
         if let Some(managed) = self.managed.get_mut(label) {
             managed.backoff.allow_retry();
-            managed.apply(InstanceTransition::Retry(out.at.now));
+            managed.apply(InstanceTransition::Retry(out.input_time.now));
         }
         self.update(label, out, |record| record.stopped = None);
     }
@@ -275,11 +275,11 @@ impl Fleet {
 
     /// Records that the runtime starts and stops nodes.
     pub(crate) fn enable_runtime(&mut self) {
-        self.runs_nodes = true;
+        self.runtime_starts_nodes = true;
     }
 
     /// Stores that every node is to be stopped.
-    pub(crate) fn shut_down(&mut self, out: &mut TurnOutput) {
+    pub(crate) fn shut_down(&mut self, out: &mut EffectCollector) {
         if !self.is_shut_down {
             out.persist(StoreWrite::Shutdown(true));
             self.is_shut_down = true;
@@ -291,7 +291,7 @@ impl Fleet {
     ///
     /// The store marks the system as shut down until every node runs. Otherwise, if the registry
     /// restarted meanwhile, it would take the nodes that are still down for deliberately stopped.
-    pub(crate) fn note_startup(&mut self, is_starting: bool, out: &mut TurnOutput) {
+    pub(crate) fn note_startup(&mut self, is_starting: bool, out: &mut EffectCollector) {
         let is_down = |managed: &ManagedNode| managed.should_run() && !managed.is_running();
         let is_startup_incomplete = is_starting && self.managed.values().any(is_down);
 
@@ -303,7 +303,7 @@ impl Fleet {
     }
 
     /// Makes sure that a node number is never assigned again.
-    pub(crate) fn reserve_number(&mut self, number: u64, out: &mut TurnOutput) {
+    pub(crate) fn reserve_number(&mut self, number: u64, out: &mut EffectCollector) {
         if number > self.highest_reserved_number {
             out.persist(StoreWrite::HighestNumber(number));
             self.highest_reserved_number = number;
@@ -342,7 +342,7 @@ impl Fleet {
     }
 
     /// Adds or replaces the records of managed nodes, and stores them in one write.
-    pub(crate) fn put(&mut self, records: Vec<ManagedRecord>, out: &mut TurnOutput) {
+    pub(crate) fn put(&mut self, records: Vec<StoredManagedNode>, out: &mut EffectCollector) {
         out.persist(StoreWrite::ManagedNodes(records.clone()));
         for record in records {
             self.managed
@@ -356,8 +356,8 @@ impl Fleet {
     pub(crate) fn update(
         &mut self,
         label: &NodeId,
-        out: &mut TurnOutput,
-        change: impl FnOnce(&mut ManagedRecord),
+        out: &mut EffectCollector,
+        change: impl FnOnce(&mut StoredManagedNode),
     ) {
         if let Some(managed) = self.managed.get_mut(label) {
             change(&mut managed.record);
@@ -366,16 +366,16 @@ impl Fleet {
     }
 
     /// Records an instance that the runtime started on the registry's request.
-    pub(crate) fn note_spawned(&mut self, instance: Instance, out: &mut TurnOutput) {
+    pub(crate) fn note_spawned(&mut self, instance: Instance, out: &mut EffectCollector) {
         let node = instance.node.clone();
         let runtime = instance.info.clone();
         let Some(managed) = self.managed.get_mut(&node) else {
             return;
         };
         let is_first_start =
-            managed.record.origin == InstanceOrigin::Registry && managed.record.generation == 1;
+            managed.record.origin == InstanceOrigin::Registry && managed.record.spawn_attempts == 1;
 
-        managed.apply(InstanceTransition::Spawned(out.at.now));
+        managed.apply(InstanceTransition::Spawned(out.input_time.now));
         managed.has_data = true;
         managed.backoff.note_start();
         self.update(&node, out, |record| record.instance = Some(instance));
@@ -394,7 +394,7 @@ impl Fleet {
         &mut self,
         instance: Instance,
         running_since: Now,
-        out: &mut TurnOutput,
+        out: &mut EffectCollector,
     ) -> bool {
         let node = instance.node.clone();
         let runtime = instance.info.clone();
@@ -431,14 +431,20 @@ impl Fleet {
 
     /// Works like [`Self::mark_stopping`], for a node that is to run again. It also stores the
     /// order, so that a later registry process does not mistake the exit for a deliberate stop.
-    pub(crate) fn order_stop(&mut self, label: &NodeId, out: &mut TurnOutput) -> Option<Instance> {
+    pub(crate) fn order_stop(
+        &mut self,
+        label: &NodeId,
+        out: &mut EffectCollector,
+    ) -> Option<Instance> {
         let instance = self.mark_stopping(label)?;
 
         let managed = self.managed.get_mut(label)?;
         if !managed.record.awaits_stop() {
             managed.is_stop_order_inherited = false;
-            let token = Some(instance.token.clone());
-            self.update(label, out, |record| record.stop_ordered = token);
+            let token = Some(instance.runtime_handle.clone());
+            self.update(label, out, |record| {
+                record.stop_ordered_instance_handle = token;
+            });
         }
         Some(instance)
     }
@@ -449,7 +455,7 @@ impl Fleet {
         &mut self,
         label: &NodeId,
         exit: &InstanceExit,
-        out: &mut TurnOutput,
+        out: &mut EffectCollector,
     ) -> bool {
         let Some(managed) = self.managed.get(label) else {
             return false;
@@ -458,14 +464,17 @@ impl Fleet {
             return false;
         }
 
-        // The instance exited cleanly although this process is not stopping it.
+        // A stop is on record, but this registry process is not carrying it out. So a clean exit
+        // means that the stop call of an earlier registry process has arrived late.
         let is_late_stop =
             *exit == InstanceExit::Clean && !managed.is_stopping() && !mutant!(LateStopObeyed);
 
         // Keep the order only while the call of an earlier registry process may still arrive.
         let may_call_still_arrive = managed.is_stop_order_inherited && !is_late_stop;
         if !may_call_still_arrive {
-            self.update(label, out, |record| record.stop_ordered = None);
+            self.update(label, out, |record| {
+                record.stop_ordered_instance_handle = None;
+            });
         }
         is_late_stop
     }
@@ -475,7 +484,7 @@ impl Fleet {
         &mut self,
         label: &NodeId,
         how: DeliberateStop,
-        out: &mut TurnOutput,
+        out: &mut EffectCollector,
     ) {
         out.event(&ClusterEvent::Stopped {
             node: label.clone(),
@@ -490,24 +499,24 @@ impl Fleet {
         label: &NodeId,
         exit: InstanceExit,
         urgency: RestartUrgency,
-        out: &mut TurnOutput,
+        out: &mut EffectCollector,
     ) {
         let is_late_stop = self.settle_stop_order(label, &exit, out);
         let Some(managed) = self.managed.get_mut(label) else {
             return;
         };
         let node = label.clone();
-        let now = out.at.now;
+        let now = out.input_time.now;
 
         let cause = if managed.is_stopping() {
-            EndCause::ByRegistry
+            InstanceEndCause::ByRegistry
         } else if is_late_stop {
             // Treat a late stop as a crash, so that the node is restarted and keeps its seat.
-            EndCause::Crash(CrashCause::ExitStatusUnknown)
+            InstanceEndCause::Crash(CrashCause::ExitStatusUnknown)
         } else {
             match exit {
-                InstanceExit::Clean => EndCause::Stopped(DeliberateStop::ByHand),
-                InstanceExit::Crash(how) => EndCause::Crash(how),
+                InstanceExit::Clean => InstanceEndCause::Stopped(DeliberateStop::ByHand),
+                InstanceExit::Crash(how) => InstanceEndCause::Crash(how),
             }
         };
         managed.has_data = true;
@@ -517,12 +526,12 @@ impl Fleet {
         }));
 
         match cause {
-            EndCause::ByRegistry => out.event(&ClusterEvent::StoppedByRegistry { node }),
-            EndCause::Stopped(how) => {
+            InstanceEndCause::ByRegistry => out.event(&ClusterEvent::StoppedByRegistry { node }),
+            InstanceEndCause::Stopped(how) => {
                 self.note_stop(now);
                 self.store_deliberate_stop(label, how, out);
             }
-            EndCause::Crash(how) => {
+            InstanceEndCause::Crash(how) => {
                 let delay = match &how {
                     CrashCause::StartFailed { fault } => {
                         managed.backoff.note_refusal(now, urgency, fault.clone())
@@ -532,8 +541,8 @@ impl Fleet {
                 out.event(&ClusterEvent::Exited {
                     node,
                     how,
-                    wait_ms: delay.as_millis() as u64,
-                    crashes: managed.backoff.consecutive_crashes(),
+                    restart_delay_ms: delay.as_millis() as u64,
+                    consecutive_crashes: managed.backoff.consecutive_crashes(),
                 });
             }
         }
@@ -557,7 +566,7 @@ impl Fleet {
             .filter(|label| !is_created_by_this_store(label) && !mutant!(OrphansIgnored))
             .cloned()
             .collect();
-        self.orphans = Some(orphans);
+        self.nodes_with_orphaned_data = Some(orphans);
 
         for (label, managed) in &mut self.managed {
             managed.apply(InstanceTransition::Listed(with_instance.contains(label)));
@@ -571,9 +580,14 @@ impl Fleet {
     }
 
     /// Drops a removed instance from the store, together with the registered node that it ran.
-    pub(crate) fn forget(&mut self, label: &NodeId, node: Option<NodeId>, out: &mut TurnOutput) {
+    pub(crate) fn forget(
+        &mut self,
+        label: &NodeId,
+        node: Option<NodeId>,
+        out: &mut EffectCollector,
+    ) {
         out.persist(StoreWrite::ForgetNode {
-            managed: label.clone(),
+            managed_node_label: label.clone(),
             node,
         });
         self.managed.remove(label);

@@ -19,14 +19,14 @@ use crate::{
         state::KernelState,
     },
     mutant,
-    types::{reason::Fence, refusal::RecoveryRefusal},
+    types::{reason::RegistryFenceReason, refusal::RecoveryRefusal},
 };
 
 /// Returns the position below which no recovery may continue.
 pub(crate) fn highest(state: &KernelState) -> Option<Frontier> {
     let chain = state.membership.chain()?;
 
-    let archive_ahead = state.archives.ahead_of(chain);
+    let archive_ahead = state.backup_archive_reports.ahead_of(chain);
     if let Some(archived) = archive_ahead.and_then(|archive| archive.frontier) {
         return Some(archived);
     }
@@ -41,7 +41,9 @@ pub fn proofs_for(state: &KernelState, key: &PublicKey, epoch: Epoch) -> Frontie
         return proofs;
     };
 
-    let archived_certificates = state.archives.unverified_certificates(chain, key);
+    let archived_certificates = state
+        .backup_archive_reports
+        .unverified_certificates(chain, key);
     proofs
         .certificates
         .extend(archived_certificates.take(FrontierProofs::MAX).cloned());
@@ -64,7 +66,7 @@ pub fn proofs_for(state: &KernelState, key: &PublicKey, epoch: Epoch) -> Frontie
         // If a recovery ended the epoch, no block shows that, and the record itself is the proof.
         if successor.record.kind.takes_effect_between_blocks() && record_bytes < MAX_RECORD_BYTES {
             record_bytes += successor.size();
-            proofs.records.push(successor.clone());
+            proofs.epoch_ending_records.push(successor.clone());
         }
     }
     proofs
@@ -78,7 +80,7 @@ pub fn must_hold_validator(state: &KernelState, epoch: Epoch) -> bool {
     };
 
     let is_behind_archive = state
-        .archives
+        .backup_archive_reports
         .ahead_of(chain)
         .is_some_and(|archive| archives::has_passed(archive, chain, epoch));
     is_behind_archive || chain.has_restart_after(epoch)
@@ -87,7 +89,8 @@ pub fn must_hold_validator(state: &KernelState, epoch: Epoch) -> bool {
 /// Returns whether a validator that was held at its start stays held. A restarted registry must not
 /// release the validator before it has read the archive again.
 pub(crate) fn keeps_holding(state: &KernelState, epoch: Epoch) -> bool {
-    let awaits_archive = state.archives.lacks_first_report() && !mutant!(ReleasedBeforeArchive);
+    let awaits_archive =
+        state.backup_archive_reports.lacks_first_report() && !mutant!(ReleasedBeforeArchive);
     awaits_archive || must_hold_validator(state, epoch)
 }
 
@@ -103,7 +106,7 @@ fn last_heartbeats(state: &KernelState) -> impl Iterator<Item = (&Node, &Heartbe
 /// quorum still votes on a timeline that the archive has left.
 pub(crate) fn unreached_archive(state: &KernelState) -> Option<&ArchiveEnd> {
     let chain = state.membership.chain()?;
-    let archive = state.archives.ahead_of(chain)?;
+    let archive = state.backup_archive_reports.ahead_of(chain)?;
 
     // It is not enough that the store is behind the archive. A store from an older backup is behind
     // too, although its nodes are up to date, and it then catches up from the validators.
@@ -143,9 +146,9 @@ fn continues_old_timeline(state: &KernelState, chain: &TrackedChain, archive: &A
 }
 
 /// Returns why the site must not heal: it has forked from its archive, or is an old copy.
-pub(crate) fn fence(state: &KernelState, now: Now) -> Option<Fence> {
-    if let Some(height) = state.archives.fork_height() {
-        return Some(Fence::Forked {
+pub(crate) fn fence(state: &KernelState, now: Now) -> Option<RegistryFenceReason> {
+    if let Some(height) = state.backup_archive_reports.fork_height() {
+        return Some(RegistryFenceReason::Forked {
             height,
             platform: state.rules.platform,
         });
@@ -166,10 +169,10 @@ pub(crate) fn fence(state: &KernelState, now: Now) -> Option<Fence> {
         return None;
     }
 
-    Some(Fence::OldCopy {
+    Some(RegistryFenceReason::OldCopy {
         platform: state.rules.platform,
-        epoch: archived.epoch,
-        timeline: archived
+        archive_epoch: archived.epoch,
+        later_archive_timeline: archived
             .timeline
             .filter(|timeline| *timeline > chain.timeline()),
     })
@@ -187,7 +190,7 @@ pub(crate) fn is_quarantined(state: &KernelState, node: &Node) -> bool {
 
     // An unfit node in an ended epoch is excluded whatever its reason. Before it was exposed, it
     // may have signed other blocks at heights for which the registry has nothing to compare.
-    let may_have_other_blocks = heartbeat.unfit.as_ref().is_some_and(|reason| {
+    let may_have_other_blocks = heartbeat.unfit_reason.as_ref().is_some_and(|reason| {
         heartbeat.epoch < chain.validators.epoch()
             || [UNFIT_CONFLICT, UNFIT_OLD_COPY].contains(&reason.code.as_str())
     });
@@ -209,7 +212,9 @@ pub(crate) fn disown(
     let is_later_archived_timeline =
         archived_timeline == Some(timeline) && timeline > chain.timeline();
     if !is_later_archived_timeline {
-        return Err(RecoveryRefusal::NoLaterTimeline { timeline });
+        return Err(RecoveryRefusal::NoLaterTimeline {
+            requested_timeline: timeline,
+        });
     }
 
     if !chain.authorities().accepts_disown(
@@ -219,11 +224,11 @@ pub(crate) fn disown(
         &request.approvals,
     ) {
         return Err(RecoveryRefusal::NotApproved {
-            epoch: chain.validators.epoch(),
-            timeline: Some(timeline),
+            epoch_in_force: chain.validators.epoch(),
+            timeline_to_disown: Some(timeline),
         });
     }
 
-    state.archives.disown(timeline);
+    state.backup_archive_reports.disown(timeline);
     Ok(())
 }

@@ -20,17 +20,19 @@ use axolotl_common::{
 };
 
 use self::{
-    chain::{ChainReport, PendingRecordOutcome, TrackedChain},
-    proposals::TrackedProposal,
-    succession::SuccessorPoll,
+    chain::{NodeChainReport, PendingRecordOutcome, TrackedChain},
+    proposals::TrackedGovernanceProposal,
+    succession::SuccessorRecordPoll,
 };
 use crate::{
     Now,
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, TurnOutput},
+        effect::{Effect, EffectCollector},
         rules::ClusterRules,
-        stored::{StoreContents, StoreWrite, StoredEpoch, StoredGenesis, StoredTarget},
+        stored::{
+            StoreContents, StoreWrite, StoredEpochState, StoredGenesis, StoredValidatorTarget,
+        },
     },
 };
 
@@ -43,13 +45,13 @@ const SIGNATURE_TIMEOUT: Now = Now::from_secs(30);
 pub struct Membership {
     chain: Option<TrackedChain>,
     /// Hash of a genesis that a node reported although this store has none.
-    foreign_genesis: Option<Hash>,
+    foreign_genesis_hash: Option<Hash>,
     is_foreign_genesis_stored: bool,
     /// The desired number of validators on a chain without owners.
     target_validators: usize,
     /// The epoch in force, and the head when this process first saw it in force.
     epoch_first_seen: (Epoch, Height),
-    successor_poll: SuccessorPoll,
+    successor_poll: SuccessorRecordPoll,
 }
 
 impl Membership {
@@ -61,14 +63,14 @@ impl Membership {
         let chain = match &stored.genesis {
             Some(genesis) => {
                 let mut chain = TrackedChain::new(genesis.read()?, genesis.record.clone());
-                for record in stored.records.values() {
+                for record in stored.epoch_records.values() {
                     chain.add(record.clone());
                 }
                 chain.enter(stored.epoch.in_force);
-                chain.pending = stored
+                chain.pending_epoch_record = stored
                     .epoch
                     .pending
-                    .and_then(|number| chain.records.get(&number).cloned());
+                    .and_then(|number| chain.epoch_records.get(&number).cloned());
                 Some(chain)
             }
             None => None,
@@ -76,19 +78,23 @@ impl Membership {
 
         // An operator's request overrides the setting, but only until the setting is changed.
         let target_validators = match stored.validator_target {
-            Some(request) if request.setting == rules.target_nodes => {
-                request.target.clamp(rules.min_nodes, rules.max_nodes)
+            Some(request)
+                if request.configured_validators_at_request == rules.default_target_validators =>
+            {
+                request
+                    .requested_validators
+                    .clamp(rules.min_validators, rules.max_validators)
             }
-            _ => rules.target_nodes,
+            _ => rules.default_target_validators,
         };
 
         Ok(Self {
             chain,
-            foreign_genesis: stored.foreign_genesis,
-            is_foreign_genesis_stored: stored.foreign_genesis.is_some(),
+            foreign_genesis_hash: stored.foreign_genesis_hash,
+            is_foreign_genesis_stored: stored.foreign_genesis_hash.is_some(),
             target_validators,
             epoch_first_seen: (Epoch(0), Height(0)),
-            successor_poll: SuccessorPoll::default(),
+            successor_poll: SuccessorRecordPoll::default(),
         })
     }
 
@@ -105,7 +111,7 @@ impl Membership {
 
     /// Returns the hash of a genesis that a node reported although this store has none.
     pub fn foreign_genesis(&self) -> Option<Hash> {
-        self.foreign_genesis
+        self.foreign_genesis_hash
     }
 
     /// Returns the desired number of validators: the setting, or an operator's later request. On a
@@ -142,9 +148,9 @@ impl Membership {
         })
     }
 
-    pub(crate) fn set_target(&mut self, target: StoredTarget, out: &mut TurnOutput) {
+    pub(crate) fn set_target(&mut self, target: StoredValidatorTarget, out: &mut EffectCollector) {
         out.persist(StoreWrite::ValidatorTarget(target));
-        self.target_validators = target.target;
+        self.target_validators = target.requested_validators;
     }
 
     pub(crate) fn set_epoch_first_seen(&mut self, epoch: Epoch, head: Height) {
@@ -159,15 +165,15 @@ impl Membership {
         genesis: Hash,
         is_trusted: bool,
         key: &PublicKey,
-        out: &mut TurnOutput,
+        out: &mut EffectCollector,
     ) {
         if is_trusted && !self.is_foreign_genesis_stored {
             out.persist(StoreWrite::ForeignGenesis(genesis));
             self.is_foreign_genesis_stored = true;
         }
 
-        if self.foreign_genesis.is_none() {
-            self.foreign_genesis = Some(genesis);
+        if self.foreign_genesis_hash.is_none() {
+            self.foreign_genesis_hash = Some(genesis);
             out.event(&ClusterEvent::StoreLost {
                 peer_id: key.peer_id(),
                 genesis,
@@ -180,7 +186,7 @@ impl Membership {
         &mut self,
         document: GenesisDocument,
         record: SignedRecord,
-        out: &mut TurnOutput,
+        out: &mut EffectCollector,
     ) {
         out.persist(StoreWrite::Genesis(Box::new(StoredGenesis {
             document: document.value().clone(),
@@ -194,46 +200,50 @@ impl Membership {
     pub(crate) fn add_record(
         &mut self,
         signed: SignedRecord,
-        source: NewRecordSource,
-        out: &mut TurnOutput,
+        source: EpochRecordSource,
+        out: &mut EffectCollector,
     ) {
         let Some(chain) = &mut self.chain else { return };
         let in_force = chain.validators.epoch();
-        let pending_epoch =
-            |chain: &TrackedChain| chain.pending.as_ref().map(|signed| signed.record.number);
+        let pending_epoch = |chain: &TrackedChain| {
+            chain
+                .pending_epoch_record
+                .as_ref()
+                .map(|signed| signed.record.number)
+        };
 
         match source {
-            NewRecordSource::Planner => {
-                chain.pending = Some(signed.clone());
-                chain.pending_since = out.at.now;
+            EpochRecordSource::Planner => {
+                chain.pending_epoch_record = Some(signed.clone());
+                chain.pending_record_signed_at = out.input_time.now;
             }
-            NewRecordSource::Recovery(_) => chain.pending = Some(signed.clone()),
-            NewRecordSource::Reported => {
+            EpochRecordSource::Recovery(_) => chain.pending_epoch_record = Some(signed.clone()),
+            EpochRecordSource::Reported => {
                 // A reported record must not displace a newer one.
                 let newest_epoch = pending_epoch(chain).max(Some(in_force));
                 if Some(signed.record.number) > newest_epoch {
-                    chain.pending = Some(signed.clone());
+                    chain.pending_epoch_record = Some(signed.clone());
                 }
             }
-            NewRecordSource::AdoptedBlock => chain.pending = None,
+            EpochRecordSource::AdoptedBlock => chain.pending_epoch_record = None,
         }
         chain.add(signed.clone());
 
         let signed = Box::new(signed);
-        let epoch = StoredEpoch {
+        let epoch = StoredEpochState {
             in_force,
             pending: pending_epoch(chain),
         };
         out.persist(match source {
-            NewRecordSource::Planner | NewRecordSource::Reported => {
+            EpochRecordSource::Planner | EpochRecordSource::Reported => {
                 StoreWrite::Record { signed, epoch }
             }
-            NewRecordSource::Recovery(ballot) => StoreWrite::RecoveryRecord {
+            EpochRecordSource::Recovery(ballot) => StoreWrite::RecoveryRecord {
                 ballot,
                 signed,
                 epoch,
             },
-            NewRecordSource::AdoptedBlock => StoreWrite::LearnedRecord { signed, epoch },
+            EpochRecordSource::AdoptedBlock => StoreWrite::LearnedRecord { signed, epoch },
         });
         out.push(Effect::NotifyStreams);
     }
@@ -245,7 +255,7 @@ impl Membership {
         authority: &PublicKey,
         number: Epoch,
         signature: Signature,
-        out: &mut TurnOutput,
+        out: &mut EffectCollector,
     ) {
         let Some(chain) = self.chain.as_mut() else {
             return;
@@ -266,17 +276,20 @@ impl Membership {
 
         // Only a planned record can be signed too late. The record of a recovery must take force
         // whenever it is signed, because its members have staged it.
-        let signing_time = out.at.now.saturating_sub(chain.pending_since);
+        let signing_time = out
+            .input_time
+            .now
+            .saturating_sub(chain.pending_record_signed_at);
         if signed.record.kind.is_planned() && signing_time > SIGNATURE_TIMEOUT {
-            chain.pending = None;
-            out.persist(StoreWrite::Epoch(StoredEpoch {
+            chain.pending_epoch_record = None;
+            out.persist(StoreWrite::Epoch(StoredEpochState {
                 in_force: chain.validators.epoch(),
                 pending: None,
             }));
             out.event(&ClusterEvent::EpochVoid { epoch: number });
         } else {
-            chain.pending_since = out.at.now;
-            chain.pending = Some(signed);
+            chain.pending_record_signed_at = out.input_time.now;
+            chain.pending_epoch_record = Some(signed);
         }
 
         out.push(Effect::NotifyStreams);
@@ -289,11 +302,13 @@ impl Membership {
         &mut self,
         epoch: Epoch,
         offered: &[Approval],
-        out: &mut TurnOutput,
+        out: &mut EffectCollector,
     ) {
         let Some(chain) = &mut self.chain else { return };
-        let Some(TrackedProposal {
-            signed, old_set, ..
+        let Some(TrackedGovernanceProposal {
+            signed,
+            preceding_validator_set: old_set,
+            ..
         }) = chain.proposal(epoch)
         else {
             return;
@@ -311,7 +326,7 @@ impl Membership {
         signed.approvals.extend(new_approvals);
         out.persist(StoreWrite::Signature(Box::new(signed.clone())));
 
-        if let Some(pending) = &mut chain.pending
+        if let Some(pending) = &mut chain.pending_epoch_record
             && pending.record.number == epoch
         {
             pending.clone_from(&signed);
@@ -324,8 +339,8 @@ impl Membership {
     /// it expired, or it or a record that it replaced took force.
     pub(crate) fn settle_pending_record(
         &mut self,
-        reports: &[ChainReport],
-        out: &mut TurnOutput,
+        reports: &[NodeChainReport],
+        out: &mut EffectCollector,
     ) -> bool {
         let Some(chain) = &mut self.chain else {
             return false;
@@ -335,7 +350,7 @@ impl Membership {
         };
 
         let without_pending = |in_force| {
-            StoreWrite::Epoch(StoredEpoch {
+            StoreWrite::Epoch(StoredEpochState {
                 in_force,
                 pending: None,
             })
@@ -347,7 +362,7 @@ impl Membership {
             }
             PendingRecordOutcome::Void(epoch) => {
                 out.persist(without_pending(chain.validators.epoch()));
-                chain.pending = None;
+                chain.pending_epoch_record = None;
                 out.push(Effect::NotifyStreams);
                 out.push(Effect::Replan);
                 out.event(&ClusterEvent::EpochVoid { epoch });
@@ -371,7 +386,7 @@ impl Membership {
         &mut self,
         key: PublicKey,
         signed: SignedRecord,
-        out: &mut TurnOutput,
+        out: &mut EffectCollector,
     ) -> bool {
         let Some(chain) = &mut self.chain else {
             return false;
@@ -384,7 +399,7 @@ impl Membership {
         tracing::warn!(epoch = %in_force, "the store was missing an epoch; learned it from the validators");
         out.persist(StoreWrite::LearnedRecord {
             signed: Box::new(signed.clone()),
-            epoch: StoredEpoch {
+            epoch: StoredEpochState {
                 in_force,
                 pending: None,
             },
@@ -397,7 +412,7 @@ impl Membership {
 
 /// Where a new record comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NewRecordSource {
+pub(crate) enum EpochRecordSource {
     /// This registry planned the record.
     Planner,
     /// The record completes this registry's recovery under the given ballot.
@@ -410,7 +425,7 @@ pub(crate) enum NewRecordSource {
 }
 
 /// Puts an epoch into force, and announces that. The caller must have persisted the change.
-fn enter_and_announce(chain: &mut TrackedChain, epoch: Epoch, out: &mut TurnOutput) {
+fn enter_and_announce(chain: &mut TrackedChain, epoch: Epoch, out: &mut EffectCollector) {
     chain.enter(epoch);
 
     let set = &chain.validators;

@@ -14,11 +14,11 @@ use axolotl_common::{
     registry_api::{DataBudget, Directive, HUNG, Heartbeat, HistoryReport},
 };
 
-use self::disk::{DiskContext, DiskTrend};
+use self::disk::{DiskForecastContext, DiskTrend};
 use crate::{
     Now,
     types::{
-        effect::{Effect, Moment, TurnOutput},
+        effect::{Effect, EffectCollector, Moment},
         node::NodeRecord,
         rate::{TokenBucket, UNKNOWN_BURST, UNKNOWN_PER_SECOND},
         refusal::CallRefusal,
@@ -56,7 +56,7 @@ impl Node {
     /// Returns the free bytes that the node last reported, if they were too few for it to run.
     pub(crate) fn free_bytes_if_disk_full(&self) -> Option<u64> {
         self.volatile
-            .free_bytes
+            .free_disk_bytes
             .filter(|free| *free < FULL_BELOW_BYTES)
     }
 
@@ -72,7 +72,7 @@ impl Node {
             .last_heartbeat()
             .and_then(|heartbeat| heartbeat.resources);
         match resources {
-            Some(resources) if self.record.full_copy => resources.data_bytes,
+            Some(resources) if self.record.keeps_all_blocks => resources.data_bytes,
             _ => self.record.full_copy_bytes,
         }
     }
@@ -139,7 +139,7 @@ impl RegisteredNodes {
         };
         let records = self.nodes.values().map(|node| &node.record);
         records.filter(move |later| {
-            later.number > earlier.number
+            later.node_number > earlier.node_number
                 && later
                     .requested_label
                     .as_ref()
@@ -153,7 +153,7 @@ impl RegisteredNodes {
             .values()
             .filter(|node| node.record.superseded_by.is_none())
             .filter(|node| node.record.instance.as_ref() == Some(instance))
-            .max_by_key(|node| node.record.number)
+            .max_by_key(|node| node.record.node_number)
     }
 
     /// Returns the node with this key.
@@ -177,10 +177,12 @@ impl RegisteredNodes {
         if node.record.incarnation != record.incarnation {
             node.volatile.last_heartbeat = None;
             node.volatile.caught_up_since = None;
-            node.volatile.highest_request_counter = record.counter;
+            node.volatile.highest_request_counter = record.last_registration_counter;
         }
-        node.volatile.highest_request_counter =
-            node.volatile.highest_request_counter.max(record.counter);
+        node.volatile.highest_request_counter = node
+            .volatile
+            .highest_request_counter
+            .max(record.last_registration_counter);
 
         // A stop directive that was queued after a drained node had exited would stop the node's
         // next process.
@@ -221,9 +223,9 @@ impl RegisteredNodes {
 
         if counter <= node.volatile.highest_request_counter {
             return Err(CallRefusal::Replay {
-                what: "counter",
-                got: counter,
-                last: node.volatile.highest_request_counter,
+                counter_name: "counter",
+                received_counter: counter,
+                last_accepted_counter: node.volatile.highest_request_counter,
             });
         }
         node.volatile.highest_request_counter = counter;
@@ -266,12 +268,12 @@ impl RegisteredNodes {
         match self.by_key(key) {
             Some(node) if node.record.label == *label => Ok(node),
             Some(node) => Err(CallRefusal::NotYours {
-                claimed: label.clone(),
-                known_as: Some(node.record.label.clone()),
+                claimed_label: label.clone(),
+                signer_label: Some(node.record.label.clone()),
             }),
             None if self.nodes.contains_key(label) => Err(CallRefusal::NotYours {
-                claimed: label.clone(),
-                known_as: None,
+                claimed_label: label.clone(),
+                signer_label: None,
             }),
             None => Err(CallRefusal::UnknownKey),
         }
@@ -300,16 +302,17 @@ impl RegisteredNodes {
         label: &NodeId,
         directive: Directive,
         interval: Duration,
-        out: &mut TurnOutput,
+        out: &mut EffectCollector,
     ) {
-        let now = out.at.now;
+        let now = out.input_time.now;
         let Some(Node { volatile, .. }) = self.nodes.get_mut(label) else {
             return;
         };
 
         // Drop the directive if no stream is open, because it would be out of date on delivery.
         // Drop it too if the queue is full, so that it displaces no other directive.
-        if volatile.stream_number == 0 || volatile.queued_directives.len() >= MAX_DIRECTIVES {
+        if volatile.control_stream_number == 0 || volatile.queued_directives.len() >= MAX_DIRECTIVES
+        {
             return;
         }
         if volatile
@@ -333,7 +336,7 @@ impl RegisteredNodes {
     }
 
     /// Persists a changed record, and applies it.
-    pub(crate) fn put(&mut self, record: NodeRecord, out: &mut TurnOutput) {
+    pub(crate) fn put(&mut self, record: NodeRecord, out: &mut EffectCollector) {
         out.persist(StoreWrite::Nodes(vec![record.clone()]));
         self.apply_record(record, None);
     }
@@ -344,7 +347,7 @@ impl RegisteredNodes {
         at: Moment,
         heartbeat: Heartbeat,
         is_caught_up: bool,
-        mut disk_context: DiskContext,
+        mut disk_context: DiskForecastContext,
     ) {
         let Some(Node { volatile, .. }) = self.nodes.get_mut(&heartbeat.node_id) else {
             return;
@@ -357,7 +360,7 @@ impl RegisteredNodes {
         // If this is the first heartbeat of a process, any recorded hang was that of an earlier
         // process.
         let is_hung = heartbeat
-            .unfit
+            .unfit_reason
             .as_ref()
             .is_some_and(|reason| reason.code == HUNG);
         let ongoing_hang_since = volatile
@@ -370,7 +373,7 @@ impl RegisteredNodes {
         if let Some(resources) = heartbeat.resources
             && resources.disk_total_bytes > 0
         {
-            volatile.free_bytes = Some(resources.disk_free_bytes);
+            volatile.free_disk_bytes = Some(resources.disk_free_bytes);
             volatile.disk_id = Some(resources.disk_id).filter(|id| *id != 0);
         }
 
@@ -380,10 +383,10 @@ impl RegisteredNodes {
             .last_heartbeat
             .as_ref()
             .map(|(_, previous)| previous);
-        let was_fetching = volatile.is_fetching;
-        volatile.is_fetching = disk::is_fetching(previous_heartbeat, &heartbeat);
+        let was_fetching = volatile.is_bulk_fetching;
+        volatile.is_bulk_fetching = disk::is_fetching(previous_heartbeat, &heartbeat);
         if let Some(resources) = heartbeat.resources {
-            disk_context.is_fetching |= was_fetching || volatile.is_fetching;
+            disk_context.has_bulk_fetching_node |= was_fetching || volatile.is_bulk_fetching;
             volatile
                 .disk_trend
                 .add(at.now, heartbeat.incarnation, resources, disk_context);
@@ -406,7 +409,7 @@ impl RegisteredNodes {
 
         volatile.earlier_process_has_called |= volatile.last_seen_at.is_some();
         volatile.last_seen_at = None;
-        volatile.stream_number = 0;
+        volatile.control_stream_number = 0;
         volatile.last_heartbeat = None;
         volatile.caught_up_since = None;
     }
@@ -421,7 +424,7 @@ impl RegisteredNodes {
     /// Sets the number of a node's open control stream. The number 0 means that none is open.
     pub(crate) fn set_stream(&mut self, label: &NodeId, number: u64) {
         if let Some(node) = self.nodes.get_mut(label) {
-            node.volatile.stream_number = number;
+            node.volatile.control_stream_number = number;
         }
     }
 
@@ -433,9 +436,9 @@ impl RegisteredNodes {
     }
 
     /// Asks every connected node for a heartbeat, unless such a request is queued already.
-    pub(crate) fn probe(&mut self, out: &mut TurnOutput) {
+    pub(crate) fn probe(&mut self, out: &mut EffectCollector) {
         for Node { volatile, .. } in self.nodes.values_mut() {
-            let is_connected = volatile.stream_number != 0;
+            let is_connected = volatile.control_stream_number != 0;
             if is_connected && !volatile.queued_directives.contains(&Directive::Probe) {
                 volatile.queued_directives.push_back(Directive::Probe);
             }
@@ -466,8 +469,8 @@ pub struct VolatileNodeState {
     /// The height in the last heartbeat. It is kept when the node's process exits.
     pub last_reported_head: Height,
     /// The last reported free space on the node's disk. It is kept when the node's process exits.
-    pub free_bytes: Option<u64>,
-    /// Identifies the file system to which `free_bytes` refers.
+    pub free_disk_bytes: Option<u64>,
+    /// Identifies the file system to which `free_disk_bytes` refers.
     pub(crate) disk_id: Option<u32>,
     /// Since when the node's heartbeats say that it is hung.
     pub hung_since: Option<Now>,
@@ -476,13 +479,13 @@ pub struct VolatileNodeState {
     /// The rate limit on signed refusals of other processes that use the node's key.
     pub refusal_rate_limit: TokenBucket,
     /// The number of the node's newest control stream; 0 when none is open.
-    pub stream_number: u64,
+    pub control_stream_number: u64,
     /// Since when the node's heartbeats show that it has caught up.
     pub caught_up_since: Option<Now>,
     /// The forecast of when the node's disk will be full.
     pub disk_trend: DiskTrend,
     /// Whether the node was fetching data in bulk at its last heartbeat.
-    pub is_fetching: bool,
+    pub is_bulk_fetching: bool,
     /// When a directive about the blocks that the node keeps was last queued.
     pub last_history_directive_at: Option<Now>,
     /// The directives that are to be sent once; see [`MAX_DIRECTIVES`]. Peer lists and epoch
@@ -498,17 +501,17 @@ impl VolatileNodeState {
             earlier_process_has_called: false,
             last_seen_wall_ms: registered_at.map_or(0, |_| record.registered_ms),
             hung_since: None,
-            free_bytes: None,
+            free_disk_bytes: None,
             disk_id: None,
-            highest_request_counter: record.counter,
+            highest_request_counter: record.last_registration_counter,
             last_heartbeat: None,
             last_reported_head: Height(0),
             request_rate_limit: TokenBucket::for_known_key(),
             refusal_rate_limit: TokenBucket::for_known_key(),
-            stream_number: 0,
+            control_stream_number: 0,
             caught_up_since: None,
             disk_trend: DiskTrend::restored(record.growth),
-            is_fetching: false,
+            is_bulk_fetching: false,
             last_history_directive_at: None,
             queued_directives: VecDeque::new(),
         }

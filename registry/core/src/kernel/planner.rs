@@ -56,12 +56,12 @@ use std::cmp::Reverse;
 use axolotl_common::{Member, NodeId, sim_assert};
 
 use self::{
-    desired::{DesiredCluster, DesiredState},
+    desired::{DesiredCluster, DesiredNodeState},
     observed::{
         Candidate, CandidateStage, GenesisFormation, ObservedCluster, ObservedInstance,
         REPORT_RECHECK_INTERVAL, SURPLUS_GRACE, Seat, ValidatorCondition,
     },
-    permits::{Inhibitor, Operation, Permits},
+    permits::{AutomaticOperation, Inhibitor, OperationPermits},
     placement::ZoneOccupancy,
 };
 use crate::{
@@ -81,18 +81,18 @@ const INHIBITOR_RECHECK_INTERVAL: Now = Now::from_secs(1);
 pub(crate) struct PlanContext<'a> {
     pub(crate) desired: &'a DesiredCluster,
     pub(crate) observed: &'a ObservedCluster,
-    pub(crate) permits: &'a Permits,
-    pub(crate) planned_restart: Option<PlannedRestart<'a>>,
+    pub(crate) permits: &'a OperationPermits,
+    pub(crate) planned_restart: Option<PlannedInstanceRestart<'a>>,
     pub(crate) now: Now,
 }
 
 /// A restart that a feature has ordered, such as for an upgrade.
 #[derive(Clone, Copy)]
-pub(crate) struct PlannedRestart<'a> {
+pub(crate) struct PlannedInstanceRestart<'a> {
     pub(crate) instance: &'a NodeId,
     /// Whether the instance has failed since the restart. The planner then does not start it again,
     /// because it would fail in the same way.
-    pub(crate) has_failed: bool,
+    pub(crate) has_failed_since_restart: bool,
 }
 
 impl PlanContext<'_> {
@@ -104,7 +104,7 @@ impl PlanContext<'_> {
 
     /// Returns whether an operation is permitted. If an inhibitor that ends by itself refuses the
     /// operation, schedules another plan for the time at which it may have ended.
-    pub(crate) fn check_permit(self, operation: Operation, plan: &mut Plan) -> bool {
+    pub(crate) fn check_permit(self, operation: AutomaticOperation, plan: &mut Plan) -> bool {
         let Some(inhibitor) = self.permits.refusal(operation) else {
             return true;
         };
@@ -116,8 +116,8 @@ impl PlanContext<'_> {
         }
 
         let is_spawn_pause = matches!(inhibitor, Inhibitor::SpawnPause { .. });
-        if is_spawn_pause && !plan.waiting.contains(&PlanWaitReason::SpawnPause) {
-            plan.waiting.push(PlanWaitReason::SpawnPause);
+        if is_spawn_pause && !plan.wait_reasons.contains(&PlanWaitReason::SpawnPause) {
+            plan.wait_reasons.push(PlanWaitReason::SpawnPause);
         }
         false
     }
@@ -125,7 +125,7 @@ impl PlanContext<'_> {
 
 /// Starts the nodes that the genesis still needs.
 pub(crate) fn form_genesis(view: PlanContext<'_>, formation: &GenesisFormation, plan: &mut Plan) {
-    if !view.observed.runs_nodes {
+    if !view.observed.runtime_starts_nodes {
         return;
     }
     if view.now < formation.start_not_before {
@@ -153,19 +153,26 @@ pub(crate) fn heal(view: PlanContext<'_>, plan: &mut Plan) {
     );
 
     for inhibitor in view.permits.inhibitors() {
-        if let Inhibitor::Contact { have, needed } = *inhibitor {
-            plan.waiting.push(PlanWaitReason::Contact { have, needed });
+        if let Inhibitor::Contact {
+            validators_heard_from: have,
+            required_validators: needed,
+        } = *inhibitor
+        {
+            plan.wait_reasons.push(PlanWaitReason::Contact {
+                validators_heard_from: have,
+                required_validators: needed,
+            });
         }
     }
 
     start_missing_instances(view, plan);
     stop_hung_instances(view, plan);
 
-    for node in &view.observed.dismissed_nodes {
+    for node in &view.observed.operator_removed_nodes {
         plan.actions.push(PlanAction::Dismiss(node.clone()));
     }
     for node in &view.observed.nodes_serving_history {
-        plan.waiting
+        plan.wait_reasons
             .push(PlanWaitReason::History { node: node.clone() });
         plan.replan_by(view.now + REPORT_RECHECK_INTERVAL);
     }
@@ -180,7 +187,7 @@ pub(crate) fn shut_down(observed: &ObservedCluster, plan: &mut Plan) {
         .iter()
         .filter(|instance| instance.is_running)
         .collect();
-    running_instances.sort_by_key(|instance| (instance.is_leader, Reverse(instance.number)));
+    running_instances.sort_by_key(|instance| (instance.is_leader, Reverse(instance.node_number)));
 
     for instance in running_instances {
         plan.actions.push(PlanAction::Stop(instance.label.clone()));
@@ -195,14 +202,15 @@ pub(crate) fn start_missing_instances(view: PlanContext<'_>, plan: &mut Plan) {
         .iter()
         .filter(|instance| should_start(view, instance))
         .collect();
-    instances_to_start.sort_by_key(|instance| instance.number);
+    instances_to_start.sort_by_key(|instance| instance.node_number);
 
     for instance in instances_to_start {
         let label = instance.label.clone();
         match instance.backoff_until {
             Some(backoff_until) if view.now < backoff_until => {
                 plan.replan_by(backoff_until);
-                plan.waiting.push(PlanWaitReason::BackOff { node: label });
+                plan.wait_reasons
+                    .push(PlanWaitReason::BackOff { node: label });
             }
             _ => plan.actions.push(PlanAction::Start(label)),
         }
@@ -215,16 +223,16 @@ fn should_start(view: PlanContext<'_>, instance: &ObservedInstance) -> bool {
         return false;
     }
 
-    let operation = if instance.has_data {
-        Operation::Restart
+    let operation = if instance.has_node_data {
+        AutomaticOperation::Restart
     } else {
-        Operation::Create
+        AutomaticOperation::Create
     };
     // Before the genesis no node has a seat, so the lack of one is no reason to give a node up.
     let is_abandoned = view.observed.genesis_formation.is_none() && is_given_up(instance);
-    let has_failed_planned_restart = view
-        .planned_restart
-        .is_some_and(|restart| restart.has_failed && *restart.instance == instance.label);
+    let has_failed_planned_restart = view.planned_restart.is_some_and(|restart| {
+        restart.has_failed_since_restart && *restart.instance == instance.label
+    });
 
     view.permits.allows(operation) && !is_abandoned && !has_failed_planned_restart
 }
@@ -235,7 +243,7 @@ fn stop_hung_instances(view: PlanContext<'_>, plan: &mut Plan) {
     for instance in &view.observed.instances {
         let should_keep_running = instance.is_running
             && instance.removal_reason.is_none()
-            && view.desired.state_of(&instance.label) == DesiredState::Run;
+            && view.desired.state_of(&instance.label) == DesiredNodeState::Run;
         if !should_keep_running {
             continue;
         }
@@ -254,8 +262,8 @@ fn stop_hung_instances(view: PlanContext<'_>, plan: &mut Plan) {
 
 /// Returns whether an instance should run and does not.
 fn is_down(desired: &DesiredCluster, instance: &ObservedInstance) -> bool {
-    desired.state_of(&instance.label) == DesiredState::Run
-        && !instance.is_absent
+    desired.state_of(&instance.label) == DesiredNodeState::Run
+        && !instance.is_missing_from_runtime
         && !instance.is_running
 }
 
@@ -284,7 +292,12 @@ pub(crate) fn outgoing_seats(observed: &ObservedCluster) -> Vec<&Seat> {
             } => (is_voting, since),
             _ => (false, Now::ZERO),
         };
-        (is_leaving, votes_despite_failure, failed_since, seat.number)
+        (
+            is_leaving,
+            votes_despite_failure,
+            failed_since,
+            seat.node_number,
+        )
     });
     outgoing
 }
@@ -338,12 +351,12 @@ fn reconcile_validators(view: PlanContext<'_>, plan: &mut Plan) {
     }
 
     if are_all_validators_stopped(desired, observed) {
-        plan.waiting.push(PlanWaitReason::AllStopped);
+        plan.wait_reasons.push(PlanWaitReason::AllStopped);
         return;
     }
 
     // A recovery inhibits changes of the set, but still needs replacements (rule 9).
-    let may_change_validators = view.check_permit(Operation::ChangeValidators, plan);
+    let may_change_validators = view.check_permit(AutomaticOperation::ChangeValidators, plan);
     if !may_change_validators && observed.recovery.is_none() {
         return;
     }
@@ -362,14 +375,16 @@ fn reconcile_validators(view: PlanContext<'_>, plan: &mut Plan) {
     }
 
     if let Some(recovery) = &observed.recovery {
-        plan.waiting
+        plan.wait_reasons
             .push(PlanWaitReason::Recovery(recovery.clone()));
         return;
     }
 
     if let Some(pending) = &observed.pending_change {
         let epoch = pending.epoch;
-        plan.waiting.push(PlanWaitReason::Record { epoch });
+        plan.wait_reasons.push(PlanWaitReason::Record {
+            pending_record_epoch: epoch,
+        });
     }
 
     // A signed change gets time to be finalised before another replaces it (rules 5 and 6). During
@@ -392,8 +407,12 @@ fn reconcile_validators(view: PlanContext<'_>, plan: &mut Plan) {
 /// Reports the validators that are waited for or outgoing, and the nodes that await approval.
 fn report_seats(observed: &ObservedCluster, outgoing: &[&Seat], plan: &mut Plan) {
     for seat in &observed.seats {
-        if let ValidatorCondition::Waiting { why, until } = &seat.condition {
-            plan.waiting.push(PlanWaitReason::Validator {
+        if let ValidatorCondition::Waiting {
+            why,
+            reevaluate_at: until,
+        } = &seat.condition
+        {
+            plan.wait_reasons.push(PlanWaitReason::Validator {
                 node: seat.member.node_id.clone(),
                 why: why.clone(),
             });
@@ -402,16 +421,17 @@ fn report_seats(observed: &ObservedCluster, outgoing: &[&Seat], plan: &mut Plan)
             }
         }
     }
-    plan.waiting.extend(observed.swap_deferral.clone());
+    plan.wait_reasons
+        .extend(observed.undelivered_votes_swap_deferral.clone());
 
     for node in &observed.unapproved_nodes {
-        plan.waiting
+        plan.wait_reasons
             .push(PlanWaitReason::Approval { node: node.clone() });
     }
 
     for seat in outgoing {
         let node = seat.member.node_id.clone();
-        plan.waiting.push(match &seat.condition {
+        plan.wait_reasons.push(match &seat.condition {
             ValidatorCondition::Failed { why, .. } => PlanWaitReason::Replacement {
                 node,
                 why: why.clone(),
@@ -442,7 +462,8 @@ fn are_all_validators_stopped(desired: &DesiredCluster, observed: &ObservedClust
         .iter()
         .filter(|instance| instance.has_or_gets_seat)
         .all(|instance| {
-            desired.state_of(&instance.label) != DesiredState::Run || instance.is_absent
+            desired.state_of(&instance.label) != DesiredNodeState::Run
+                || instance.is_missing_from_runtime
         });
 
     !observed.seats.is_empty() && are_all_down && will_all_stay_down
@@ -461,7 +482,7 @@ fn spawn_missing_candidates(
 
     for candidate in observed.candidates.iter().take(newcomers_needed) {
         if let CandidateStage::NotReady(why) = &candidate.stage {
-            plan.waiting.push(PlanWaitReason::Candidate {
+            plan.wait_reasons.push(PlanWaitReason::Candidate {
                 node: candidate.label.clone(),
                 why: why.clone(),
             });
@@ -478,12 +499,12 @@ fn spawn_missing_candidates(
     }
     let missing = newcomers_needed - existing_candidates;
 
-    if !observed.runs_nodes {
-        plan.waiting
+    if !observed.runtime_starts_nodes {
+        plan.wait_reasons
             .push(PlanWaitReason::UnmanagedNodesNeeded { missing });
         return;
     }
-    if !view.check_permit(Operation::AddValidator, plan) {
+    if !view.check_permit(AutomaticOperation::AddValidator, plan) {
         return;
     }
 
@@ -496,10 +517,10 @@ fn spawn_missing_candidates(
         observed.room_for_nodes(is_replacement)
     };
     if room < missing {
-        plan.waiting.push(PlanWaitReason::NodeLimit {
-            missing,
-            living: observed.living_node_count,
-            most: observed.rules.max_nodes,
+        plan.wait_reasons.push(PlanWaitReason::NodeLimit {
+            nodes_still_needed: missing,
+            live_nodes: observed.living_node_count,
+            max_nodes: observed.rules.max_validators,
         });
     }
 
@@ -510,7 +531,8 @@ fn spawn_missing_candidates(
         let why = if let Some(seat) = outgoing.get(vacancy) {
             let node = seat.member.node_id.clone();
             if !is_confirmed(observed, seat) {
-                plan.waiting.push(PlanWaitReason::Confirmation { node });
+                plan.wait_reasons
+                    .push(PlanWaitReason::Confirmation { node });
                 continue;
             }
             match &seat.condition {
@@ -526,8 +548,8 @@ fn spawn_missing_candidates(
             SpawnReason::Maintenance
         } else {
             SpawnReason::ScaleUp {
-                have: observed.seats.len(),
-                wanted: desired.validator_count,
+                current_validators: observed.seats.len(),
+                target_validators: desired.validator_count,
             }
         };
         plan.actions.push(PlanAction::Spawn { why });
@@ -549,8 +571,10 @@ fn plan_set_change(view: PlanContext<'_>, outgoing: &[&Seat], plan: &mut Plan) {
     } else if let Some(seat) = outgoing.first() {
         replace_or_remove_validator(observed, seat, wanted, plan);
         if have < wanted {
-            plan.waiting
-                .push(PlanWaitReason::ScaleUpDeferred { have, wanted });
+            plan.wait_reasons.push(PlanWaitReason::ScaleUpDeferred {
+                current_validators: have,
+                target_validators: wanted,
+            });
         }
     } else if have < wanted {
         add_validator(observed, plan);
@@ -579,9 +603,9 @@ fn replace_or_remove_validator(
 
     // Without any prospect of a replacement, a validator that the operator removes could never
     // leave. In that case the set may shrink below the desired size, down to `MIN_NODES`.
-    let has_no_replacement = !observed.runs_nodes && observed.candidates.is_empty();
+    let has_no_replacement = !observed.runtime_starts_nodes && observed.candidates.is_empty();
     let may_leave_unreplaced =
-        has_no_replacement && !has_failed(leaver) && have > observed.rules.min_nodes;
+        has_no_replacement && !has_failed(leaver) && have > observed.rules.min_validators;
 
     if have > wanted || may_leave_unreplaced {
         let members = members_without(observed, leaver);
@@ -589,7 +613,15 @@ fn replace_or_remove_validator(
     } else if let Some((candidate, newcomer)) = first_ready_candidate(observed) {
         let members = members_after_swap(observed, leaver, newcomer);
         let by = candidate.label.clone();
-        propose(observed, members, SeatChange::Replaced { node, by }, plan);
+        propose(
+            observed,
+            members,
+            SeatChange::Replaced {
+                node,
+                successor: by,
+            },
+            plan,
+        );
     }
 }
 
@@ -610,7 +642,7 @@ fn remove_surplus_validator(observed: &ObservedCluster, wanted: usize, plan: &mu
     let occupancy = ZoneOccupancy::of(&observed.seats, observed.quorum_rule, wanted);
     let leaver = observed.seats.iter().max_by_key(|seat| {
         let validators_in_zone = occupancy.staying_in(seat.zone.as_ref());
-        (!seat.is_leader, validators_in_zone, seat.number)
+        (!seat.is_leader, validators_in_zone, seat.node_number)
     });
     let Some(leaver) = leaver else {
         return;
@@ -618,8 +650,8 @@ fn remove_surplus_validator(observed: &ObservedCluster, wanted: usize, plan: &mu
 
     let why = SeatChange::Surplus {
         node: leaver.member.node_id.clone(),
-        have: observed.seats.len(),
-        wanted,
+        current_validators: observed.seats.len(),
+        target_validators: wanted,
     };
     propose(observed, members_without(observed, leaver), why, plan);
 }
@@ -691,9 +723,10 @@ pub(crate) fn propose(
 
     match find_quorum_lack(observed, &members) {
         None => plan.actions.push(PlanAction::Propose { members, why }),
-        Some(lack) => plan
-            .waiting
-            .push(PlanWaitReason::Quorum { change: why, lack }),
+        Some(lack) => plan.wait_reasons.push(PlanWaitReason::Quorum {
+            change: why,
+            shortfall: lack,
+        }),
     }
 }
 
@@ -716,8 +749,8 @@ fn find_quorum_lack(observed: &ObservedCluster, members: &[Member]) -> Option<Qu
     let next_quorum = observed.quorum_rule.quorum(members.len());
     if living < next_quorum {
         return Some(QuorumShortfall::NewSet {
-            living,
-            n: members.len(),
+            voting_validators: living,
+            validator_count: members.len(),
             quorum: next_quorum,
         });
     }
@@ -728,7 +761,7 @@ fn find_quorum_lack(observed: &ObservedCluster, members: &[Member]) -> Option<Qu
     if voting < current_quorum {
         return Some(QuorumShortfall::RecentlyVoting {
             voting,
-            n: observed.seats.len(),
+            validator_count: observed.seats.len(),
             quorum: current_quorum,
         });
     }
@@ -758,19 +791,23 @@ pub fn check_departure(observed: &ObservedCluster, label: &NodeId) -> Result<(),
     let voting = observed.voting_count();
     let quorum = observed.current_quorum();
     if voting < quorum {
-        return Err(QuorumShortfall::Voting { voting, n, quorum });
+        return Err(QuorumShortfall::Voting {
+            voting,
+            validator_count: n,
+            quorum,
+        });
     }
 
-    let can_be_replaced = observed.runs_nodes || !observed.candidates.is_empty();
+    let can_be_replaced = observed.runtime_starts_nodes || !observed.candidates.is_empty();
     if can_be_replaced {
         return Ok(());
     }
 
     // Without a replacement the set shrinks, so the remaining validators must suffice.
-    if remaining.len() < observed.rules.min_nodes {
+    if remaining.len() < observed.rules.min_validators {
         return Err(QuorumShortfall::BelowMinNodes {
-            left: remaining.len(),
-            min: observed.rules.min_nodes,
+            remaining_validators: remaining.len(),
+            min: observed.rules.min_validators,
         });
     }
     match find_quorum_lack(observed, &remaining) {
@@ -782,7 +819,7 @@ pub fn check_departure(observed: &ObservedCluster, label: &NodeId) -> Result<(),
 /// Removes the instances that a registry created, and whose nodes have failed or left.
 pub(crate) fn remove_unwanted_instances(view: PlanContext<'_>, plan: &mut Plan) {
     sim_assert!(
-        view.permits.allows(Operation::Remove),
+        view.permits.allows(AutomaticOperation::Remove),
         "removals are permitted"
     );
 
@@ -814,15 +851,15 @@ fn decide_removal(
     let desired_state = view.desired.state_of(&instance.label);
 
     // A removal that was already decided is carried out even in a cordoned zone.
-    if let DesiredState::Removed(why) = desired_state {
+    if let DesiredNodeState::Removed(why) = desired_state {
         return Some(why);
     }
 
     let is_excused = observed
         .cordon
         .as_ref()
-        .is_some_and(|cordon| cordon.excused_instances.contains(&instance.label));
-    if is_excused || !view.check_permit(Operation::RemoveFailed, plan) {
+        .is_some_and(|cordon| cordon.instances_allowed_down.contains(&instance.label));
+    if is_excused || !view.check_permit(AutomaticOperation::RemoveFailed, plan) {
         return None;
     }
 
@@ -832,7 +869,7 @@ fn decide_removal(
 
     // A stopped node is removed once it has no seat and no change of the validators is pending.
     match desired_state {
-        DesiredState::Stopped(stop)
+        DesiredNodeState::Stopped(stop)
             if !instance.has_or_gets_seat && observed.pending_change.is_none() =>
         {
             Some(RemovalReason::Stopped(stop))
@@ -844,7 +881,7 @@ fn decide_removal(
 /// Removes the candidates that a registry created, and that have not been needed for
 /// [`SURPLUS_GRACE`] (rule 11).
 pub(crate) fn remove_surplus_candidates(view: PlanContext<'_>, plan: &mut Plan) {
-    if !view.check_permit(Operation::RemoveSurplus, plan) {
+    if !view.check_permit(AutomaticOperation::RemoveSurplus, plan) {
         return;
     }
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use axolotl_common::{
     Epoch, Height, Origin,
-    registry_api::{Event, Halt},
+    registry_api::{ChainHalt, Event},
 };
 
 use crate::{
     Now, mutant,
-    types::{cluster_event::ClusterEvent, effect::TurnOutput, logged::LoggedEvent},
+    types::{cluster_event::ClusterEvent, effect::EffectCollector, logged::IncidentRelevantEvent},
 };
 
 /// The longest gap between two reviews that counts towards the age of the head. The registry plans
@@ -47,7 +47,7 @@ pub(crate) struct ChainProgress {
     last_reviewed_at: Now,
     /// False until a quorum of a new chain has reported or exited. The head does not age before
     /// that, because loading a large genesis can take nodes a long time.
-    has_started: bool,
+    has_initial_quorum_reported: bool,
     is_halted: bool,
     /// The first head that was reported to this process, which has observed all later halts itself.
     first_reported_head: Option<Height>,
@@ -58,7 +58,7 @@ pub(crate) struct ChainProgress {
 impl ChainProgress {
     pub(crate) fn new(has_started: bool) -> Self {
         Self {
-            has_started,
+            has_initial_quorum_reported: has_started,
             ..Self::default()
         }
     }
@@ -66,15 +66,15 @@ impl ChainProgress {
     /// Restores what is known of the latest halt from the stored `events`, ordered oldest first.
     pub(crate) fn restore_from_events(&mut self, events: &[Event], wall_ms: u64) {
         for event in events.iter().rev() {
-            match LoggedEvent::parse(event) {
-                Some(LoggedEvent::BlocksResumed { height }) => {
+            match IncidentRelevantEvent::parse(event) {
+                Some(IncidentRelevantEvent::BlocksResumed { height }) => {
                     self.halts_logged_below = Some(height);
                     return;
                 }
-                Some(LoggedEvent::BlocksStopped {
+                Some(IncidentRelevantEvent::BlocksStopped {
                     epoch,
-                    height,
-                    seconds,
+                    last_block_height: height,
+                    last_block_age_s: seconds,
                 }) => {
                     let logged_ms = event.time.parse().map_or(wall_ms, |time: jiff::Timestamp| {
                         time.as_millisecond().unsigned_abs()
@@ -98,16 +98,16 @@ impl ChainProgress {
     }
 
     /// Returns the halt in progress, if any. Its `advice` is left empty.
-    pub(crate) fn halt(&self) -> Option<Halt> {
-        (self.is_halted && !mutant!(HaltUnreported)).then_some(Halt {
+    pub(crate) fn halt(&self) -> Option<ChainHalt> {
+        (self.is_halted && !mutant!(HaltUnreported)).then_some(ChainHalt {
             height: self.head,
-            seconds: self.head_age.as_secs(),
+            seconds_without_block: self.head_age.as_secs(),
             advice: None,
         })
     }
 
     /// Logs a halt that a validator saw while no registry was active.
-    pub(crate) fn log_past_halt(&mut self, halt: &Halt, out: &mut TurnOutput) {
+    pub(crate) fn log_past_halt(&mut self, halt: &ChainHalt, out: &mut EffectCollector) {
         let is_already_logged = self
             .halts_logged_below
             .is_some_and(|bound| halt.height < bound);
@@ -122,23 +122,23 @@ impl ChainProgress {
         self.halts_logged_below = self.first_reported_head.map(Height::next);
         out.event(&ClusterEvent::BlocksStopped {
             epoch: self.epoch,
-            height: halt.height,
-            seconds: halt.seconds,
+            last_block_height: halt.height,
+            last_block_age_s: halt.seconds_without_block,
         });
         out.event(&ClusterEvent::BlocksResumed {
             height: self.head,
-            seconds: halt.seconds,
+            halt_duration_s: halt.seconds_without_block,
         });
     }
 
     /// Updates the head and its age from the current reports, and logs the start or end of a halt.
-    pub(crate) fn review(&mut self, reports: &HeadReports, out: &mut TurnOutput) {
-        let since_last_review = out.at.now.saturating_sub(self.last_reviewed_at);
-        self.last_reviewed_at = out.at.now;
-        if self.has_started && since_last_review <= MAX_REVIEW_GAP {
+    pub(crate) fn review(&mut self, reports: &HeadReports, out: &mut EffectCollector) {
+        let since_last_review = out.input_time.now.saturating_sub(self.last_reviewed_at);
+        self.last_reviewed_at = out.input_time.now;
+        if self.has_initial_quorum_reported && since_last_review <= MAX_REVIEW_GAP {
             self.head_age += since_last_review;
         }
-        self.has_started |= reports.has_quorum_started;
+        self.has_initial_quorum_reported |= reports.has_quorum_started;
 
         // Start at the height of the genesis block, so that reporting it does not count as
         // progress.
@@ -162,16 +162,16 @@ impl ChainProgress {
             self.is_halted = true;
             out.event(&ClusterEvent::BlocksStopped {
                 epoch: self.epoch,
-                height: self.head,
-                seconds: self.head_age.as_secs(),
+                last_block_height: self.head,
+                last_block_age_s: self.head_age.as_secs(),
             });
         }
     }
 
     /// Moves to a higher reported head, which may end a halt.
-    fn advance_head(&mut self, reports: &HeadReports, out: &mut TurnOutput) {
+    fn advance_head(&mut self, reports: &HeadReports, out: &mut EffectCollector) {
         self.head = reports.head;
-        self.has_started = true;
+        self.has_initial_quorum_reported = true;
 
         // Only a recent block ends the halt. A node that comes back may report a block that was
         // decided before the halt started.
@@ -183,7 +183,7 @@ impl ChainProgress {
             self.halts_logged_below = Some(reports.head);
             out.event(&ClusterEvent::BlocksResumed {
                 height: reports.head,
-                seconds: self.head_age.as_secs(),
+                halt_duration_s: self.head_age.as_secs(),
             });
         }
 

@@ -33,7 +33,7 @@ struct StaleValidatorCall {
 #[derive(Clone, Debug)]
 struct RefusedKey {
     /// The highest request counter among the refused calls.
-    highest_counter: u64,
+    highest_request_counter: u64,
     /// The key's last call, if the registry refused it and it came from a former validator that is
     /// still in an epoch in which it had a seat.
     last_stale_call: Option<StaleValidatorCall>,
@@ -59,16 +59,16 @@ impl RefusedValidators {
         epoch: Epoch,
     ) {
         let refused = self.keys.entry(signed.key).or_insert_with(|| RefusedKey {
-            highest_counter: 0,
+            highest_request_counter: 0,
             last_stale_call: None,
             frontier_rate_limit: TokenBucket::for_known_key(),
         });
 
         // Ignore replayed requests, which could make a machine that is off appear to be running.
-        if signed.counter <= refused.highest_counter {
+        if signed.request_counter <= refused.highest_request_counter {
             return;
         }
-        refused.highest_counter = signed.counter;
+        refused.highest_request_counter = signed.request_counter;
 
         let former_label = if membership.has_or_gets_seat(&signed.key) {
             None

@@ -31,7 +31,7 @@ pub(crate) fn directive_form(
 
     let store_expects_short_form = match state.membership.chain() {
         Some(chain) => {
-            let pending = chain.pending.as_ref();
+            let pending = chain.pending_epoch_record.as_ref();
             chain.uses_short_signatures()
                 || pending.is_some_and(|signed| signed.record.enables_short_form())
         }
@@ -41,7 +41,7 @@ pub(crate) fn directive_form(
         .last_heartbeat()
         .and_then(|heartbeat| heartbeat.params.as_ref())
         .is_some_and(|params| params.newest().short_signatures);
-    let node_supports_short_form = node.record.versions.params >= SHORT_FORM_VERSION;
+    let node_supports_short_form = node.record.versions.newest_params_version >= SHORT_FORM_VERSION;
 
     SignatureForm::short_if(
         (store_expects_short_form || node_reports_short_form) && node_supports_short_form,

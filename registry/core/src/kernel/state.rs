@@ -14,9 +14,9 @@ use axolotl_common::{
 use crate::{
     Now,
     kernel::{
-        feature_requests::FeatureRequests,
+        feature_requests::FeaturePlannerRequests,
         fleet::{Fleet, lifecycle::ManagedNode},
-        frontier_sources::{archives::ArchiveReports, certificates::EpochCertificates},
+        frontier_sources::{archives::BackupArchiveReports, certificates::EpochCertificates},
         membership::{
             Membership, chain::TrackedChain, conduct::ValidatorConduct,
             disruption::DisruptionTracker,
@@ -35,7 +35,7 @@ use crate::{
         instance::InstanceOrigin,
         node::{DepartureKind, NodeRecord},
         plan::RecoveryProgress,
-        reason::{DeliberateStop, Fence, NodeStateReason},
+        reason::{DeliberateStop, NodeStateReason, RegistryFenceReason},
         recovery_state::StoreProvenance,
         rights::SeatApproval,
         rules::ClusterRules,
@@ -59,13 +59,13 @@ pub struct KernelState {
     /// The limits, timings and policies from the settings.
     pub rules: ClusterRules,
     /// What the features ask of the kernel.
-    pub(crate) feature_requests: FeatureRequests,
+    pub(crate) feature_requests: FeaturePlannerRequests,
     /// The disruption budget, which limits how many validators Kubernetes may evict at once.
     pub(crate) disruption: DisruptionTracker,
     /// Commit certificates that prove how far the chain has come.
     pub(crate) certificates: EpochCertificates,
     /// How far the backup archives reach.
-    pub(crate) archives: ArchiveReports,
+    pub(crate) backup_archive_reports: BackupArchiveReports,
     pub(crate) refused_validators: RefusedValidators,
     pub(crate) chain_progress: ChainProgress,
     pub(crate) endorsements: Endorsements,
@@ -93,19 +93,21 @@ impl KernelState {
             conduct: ValidatorConduct::restored(&stored, wall_ms),
             fleet: Fleet::restored(&stored, rules),
             nodes: RegisteredNodes::restored(stored.nodes.into_values()),
-            tokens: AdmissionTokens::restored(stored.join_token, stored.tokens),
+            tokens: AdmissionTokens::restored(stored.join_token, stored.validator_tokens),
             chain_progress: ChainProgress::new(stored.genesis.is_some()),
             certificates: EpochCertificates::restored(
                 stored.highest_certificate,
                 stored.epoch_ends,
             ),
-            archives: ArchiveReports::new(rules.backups.is_continuous && stored.genesis.is_some()),
+            backup_archive_reports: BackupArchiveReports::new(
+                rules.backups.is_continuous && stored.genesis.is_some(),
+            ),
             refused_validators: RefusedValidators::default(),
             endorsements: stored.endorsements,
             genesis_validator_keys: Vec::new(),
             authority_generation: 0,
             rules: rules.clone(),
-            feature_requests: FeatureRequests::default(),
+            feature_requests: FeaturePlannerRequests::default(),
             disruption: DisruptionTracker::default(),
             recovery_in_progress: None,
             provenance: stored.ballot_state.provenance,
@@ -175,7 +177,7 @@ impl KernelState {
             }
 
             let peers = heartbeat
-                .reachable
+                .reachable_peers
                 .iter()
                 .filter(|key| **key != reporter.record.public_key);
             for peer in peers {
@@ -195,11 +197,12 @@ impl KernelState {
         self.lease_fence(now).is_none()
     }
 
-    /// Returns [`Fence::NoLease`] if this process needs the lease and does not hold it.
-    pub(crate) fn lease_fence(&self, now: Now) -> Option<Fence> {
-        let may_act =
-            !self.rules.takes_lease || now < self.lease_expires_at || mutant!(LeaseIgnored);
-        (!may_act).then_some(Fence::NoLease)
+    /// Returns [`RegistryFenceReason::NoLease`] if this process needs the lease and does not hold it.
+    pub(crate) fn lease_fence(&self, now: Now) -> Option<RegistryFenceReason> {
+        let may_act = !self.rules.uses_leadership_lease
+            || now < self.lease_expires_at
+            || mutant!(LeaseIgnored);
+        (!may_act).then_some(RegistryFenceReason::NoLease)
     }
 
     /// Returns the parameters of the chain.
@@ -259,7 +262,7 @@ impl KernelState {
         let versions = &record.versions;
 
         let supports_chain_rules = chain.newest_fork() <= versions.fork
-            && self.params_version(chain) <= versions.params
+            && self.params_version(chain) <= versions.newest_params_version
             && chain
                 .ownerships()
                 .all(|ownership| versions.supports_ownership(ownership));
@@ -340,7 +343,7 @@ impl KernelState {
             .as_ref()
             .is_some_and(|instance| self.fleet.managed().contains_key(instance));
         if is_managed
-            || self.rules.approved_keys.contains(key)
+            || self.rules.approved_validator_keys.contains(key)
             || self.is_endorsed(&record.as_member())
         {
             return true;
@@ -377,12 +380,16 @@ impl KernelState {
 
     /// Returns the highest number that any node has ever had, including removed nodes.
     pub fn highest_node_number(&self) -> u64 {
-        let registered_numbers = self.nodes.all().values().map(|node| node.record.number);
+        let registered_numbers = self
+            .nodes
+            .all()
+            .values()
+            .map(|node| node.record.node_number);
         let managed_numbers = self
             .fleet
             .managed()
             .values()
-            .map(|managed| managed.record.number);
+            .map(|managed| managed.record.node_number);
         let highest_on_record = registered_numbers.chain(managed_numbers).max().unwrap_or(0);
 
         if mutant!(NumberReused) {
@@ -413,7 +420,7 @@ impl KernelState {
 
     /// Returns whether an untrusted node was removed, or has lost the endorsement that admitted it.
     pub(crate) fn has_lost_admission(&self, record: &NodeRecord) -> bool {
-        let has_lost_endorsement = record.needs_endorsement
+        let has_lost_endorsement = record.admitted_by_endorsement
             && !self.is_endorsed(&record.as_member())
             && !self.membership.has_named(&record.public_key);
         let is_removed = record.leaving == Some(DepartureKind::Delete);
@@ -485,7 +492,7 @@ impl KernelState {
 
         let is_fit = node
             .last_heartbeat()
-            .is_none_or(|heartbeat| heartbeat.unfit.is_none() && !heartbeat.data_lost);
+            .is_none_or(|heartbeat| heartbeat.unfit_reason.is_none() && !heartbeat.data_lost);
         let has_equivocated = self
             .conduct
             .equivocations()

@@ -240,18 +240,20 @@ fn without_a_quorum_replacements_are_spawned_but_no_change_is_signed() {
     assert_eq!((world.spawned, world.pending.is_none()), (2, true));
     let planned = world.plan();
     let lacks_quorum = |waiting: &PlanWaitReason| match waiting {
-        PlanWaitReason::Quorum { lack, .. } => matches!(
+        PlanWaitReason::Quorum {
+            shortfall: lack, ..
+        } => matches!(
             lack,
             QuorumShortfall::NewSet { .. }
                 | QuorumShortfall::RecentlyVoting {
                     voting: 2,
-                    n: 4,
+                    validator_count: 4,
                     quorum: 3
                 }
         ),
         _ => false,
     };
-    assert!(planned.waiting.iter().any(lacks_quorum), "{planned:?}");
+    assert!(planned.wait_reasons.iter().any(lacks_quorum), "{planned:?}");
     // One of them comes back: the quorum of the old epoch gives its seat away.
     happen(&mut world, &Event::Back(1)).unwrap();
     happen(&mut world, &Event::Wait(100)).unwrap();
@@ -280,12 +282,11 @@ fn no_change_is_proposed_unless_a_quorum_of_validators_was_seen_recently() {
     assert!(!proposes(&planned), "{planned:?}");
     let present = QuorumShortfall::RecentlyVoting {
         voting: 2,
-        n: 4,
+        validator_count: 4,
         quorum: 3,
     };
-    let waits =
-        |w: &PlanWaitReason| matches!(w, PlanWaitReason::Quorum { lack, .. } if *lack == present);
-    assert!(planned.waiting.iter().any(waits), "{planned:?}");
+    let waits = |w: &PlanWaitReason| matches!(w, PlanWaitReason::Quorum { shortfall: lack, .. } if *lack == present);
+    assert!(planned.wait_reasons.iter().any(waits), "{planned:?}");
     assert_eq!(planned.replan_at, Some(world.now + REPORT_RECHECK_INTERVAL));
 }
 
@@ -299,7 +300,7 @@ fn an_upgrade_does_not_restart_a_briefly_lagging_validator_that_the_quorum_needs
         seat.is_catching_up = catches_up;
         seat.condition = ValidatorCondition::Waiting {
             why: NodeStateReason::Syncing,
-            until: None,
+            reevaluate_at: None,
         };
         observed.rollout = Some(Rollout {
             to_revive: Vec::new(),
@@ -399,8 +400,11 @@ fn scaling_up_waits_until_no_validator_is_failed() {
     happen(&mut world, &Event::Scale(6)).unwrap();
     happen(&mut world, &Event::Wait(40)).unwrap();
     let planned = world.plan();
-    let raise = PlanWaitReason::ScaleUpDeferred { have: 4, wanted: 6 };
-    assert!(planned.waiting.contains(&raise), "{planned:?}");
+    let raise = PlanWaitReason::ScaleUpDeferred {
+        current_validators: 4,
+        target_validators: 6,
+    };
+    assert!(planned.wait_reasons.contains(&raise), "{planned:?}");
     assert_eq!((world.set.len(), world.spawned), (4, 1));
     world.broken = false;
     happen(&mut world, &Event::Wait(120)).unwrap();
@@ -415,14 +419,17 @@ fn a_departure_is_refused_below_the_minimum_size_or_without_a_voting_quorum() {
         check_departure(&observed.kernel, &NodeId::numbered(2)),
         Ok(())
     );
-    observed.kernel.runs_nodes = false;
-    observed.kernel.rules.min_nodes = 4;
-    let lack = QuorumShortfall::BelowMinNodes { left: 3, min: 4 };
+    observed.kernel.runtime_starts_nodes = false;
+    observed.kernel.rules.min_validators = 4;
+    let lack = QuorumShortfall::BelowMinNodes {
+        remaining_validators: 3,
+        min: 4,
+    };
     assert_eq!(
         check_departure(&observed.kernel, &NodeId::numbered(2)),
         Err(lack)
     );
-    observed.kernel.rules.min_nodes = 2;
+    observed.kernel.rules.min_validators = 2;
     assert_eq!(
         check_departure(&observed.kernel, &NodeId::numbered(2)),
         Ok(())
@@ -430,12 +437,12 @@ fn a_departure_is_refused_below_the_minimum_size_or_without_a_voting_quorum() {
     for seat in &mut observed.kernel.seats[2..] {
         seat.condition = ValidatorCondition::Waiting {
             why: NodeStateReason::HeartbeatOverdue,
-            until: None,
+            reevaluate_at: None,
         };
     }
     let lack = QuorumShortfall::Voting {
         voting: 2,
-        n: 4,
+        validator_count: 4,
         quorum: 3,
     };
     assert_eq!(
@@ -486,7 +493,7 @@ fn no_candidate_is_surplus_until_every_validator_has_reported_to_a_restarted_reg
 
     observed.seats[0].condition = ValidatorCondition::Waiting {
         why: NodeStateReason::NotSeenSinceStart,
-        until: None,
+        reevaluate_at: None,
     };
     assert_eq!(surplus_candidates(&world.desired(), &observed), []);
 }

@@ -17,8 +17,8 @@ pub struct AdminCall {
     /// The path, without the query.
     pub path: String,
     /// The first part of the request's body.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub body: Option<String>,
+    #[serde(rename = "body", skip_serializing_if = "Option::is_none")]
+    pub body_prefix: Option<String>,
 }
 
 impl fmt::Display for AdminCall {

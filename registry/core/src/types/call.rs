@@ -1,6 +1,6 @@
 //! Callers, and the errors of their calls.
 
-use axolotl_common::{PublicKey, genesis::GenesisError, registry_api::RefusalProof};
+use axolotl_common::{PublicKey, genesis::GenesisError, registry_api::SignedStopOrHoldOrder};
 
 use super::refusal::CallRefusal;
 
@@ -10,7 +10,7 @@ pub struct VerifiedCaller {
     /// The key that signed the request.
     pub key: PublicKey,
     /// The signed counter of the request, by which replays are detected.
-    pub counter: u64,
+    pub request_counter: u64,
 }
 
 /// Why a call failed.
@@ -25,7 +25,7 @@ pub enum CallError {
         /// The refusal.
         refusal: CallRefusal,
         /// The authority's signature over the refusal.
-        proof: Box<RefusalProof>,
+        proof: Box<SignedStopOrHoldOrder>,
     },
     /// The registry has built an invalid genesis. That is a bug, and the registry exits.
     #[error("the generated genesis: {0}")]

@@ -7,7 +7,7 @@ use std::{fmt, time::Duration};
 use axolotl_common::{
     ChainId, Epoch, Hash, Height, NodeId, PublicKey, Round,
     owners::OwnerName,
-    registry_api::{EventKind, Notice, RuntimeInfo, Symptom},
+    registry_api::{EventKind, NodeSymptom, Notice, RuntimeInfo},
     tokens::TokenId,
 };
 use serde::Serialize;
@@ -37,25 +37,31 @@ pub enum ClusterEvent {
     /// The registry started, and its store knows the chain.
     Started {
         /// Counter of the start.
-        start: u64,
+        #[serde(rename = "start")]
+        registry_start_counter: u64,
         /// The chain.
         chain_id: ChainId,
         /// Number of registered nodes.
-        nodes: usize,
+        #[serde(rename = "nodes")]
+        registered_nodes: usize,
     },
     /// The registry started, and the genesis is not formed.
     StartedForming {
         /// Counter of the start.
-        start: u64,
+        #[serde(rename = "start")]
+        registry_start_counter: u64,
         /// Number of validators that the genesis needs.
-        wanted: usize,
+        #[serde(rename = "wanted")]
+        required_genesis_validators: usize,
         /// Number of registered nodes.
-        nodes: usize,
+        #[serde(rename = "nodes")]
+        registered_nodes: usize,
     },
     /// The registry started on an empty store although a chain exists.
     StartedWithoutStore {
         /// Counter of the start.
-        start: u64,
+        #[serde(rename = "start")]
+        registry_start_counter: u64,
         /// Hash of the chain's genesis document.
         genesis: Hash,
     },
@@ -116,14 +122,14 @@ pub enum ClusterEvent {
         /// Label of the node.
         node: NodeId,
         /// Symptom and its evidence.
-        symptom: Symptom,
+        symptom: NodeSymptom,
     },
     /// A validator signed two conflicting messages.
     Equivocated {
         /// Label of the node.
         node: NodeId,
         /// Symptom and its evidence.
-        symptom: Symptom,
+        symptom: NodeSymptom,
     },
     /// The votes of a validator arrive again.
     VotesAgain {
@@ -150,7 +156,8 @@ pub enum ClusterEvent {
     /// The other validators have reported how an incident affected clients.
     IncidentMeasured {
         /// ID of the event that opened the incident.
-        incident: u64,
+        #[serde(rename = "incident")]
+        opening_event_id: u64,
         /// Longest time without a new block while transactions were pending; absent if none were.
         longest_wait_ms: Option<u32>,
     },
@@ -194,9 +201,11 @@ pub enum ClusterEvent {
         /// How the node crashed.
         how: CrashCause,
         /// Milliseconds until the node is started again.
-        wait_ms: u64,
+        #[serde(rename = "wait_ms")]
+        restart_delay_ms: u64,
         /// Crashes in a row.
-        crashes: u32,
+        #[serde(rename = "crashes")]
+        consecutive_crashes: u32,
     },
     /// A person stopped a node.
     Stopped {
@@ -253,7 +262,8 @@ pub enum ClusterEvent {
         /// The reporter; absent when an operator reports.
         node: Option<NodeId>,
         /// The height that is not decided.
-        height: Height,
+        #[serde(rename = "height")]
+        undecided_height: Height,
         /// Epoch of that height.
         epoch: Epoch,
         /// The round reached.
@@ -261,20 +271,25 @@ pub enum ClusterEvent {
         /// Age of the last block, milliseconds.
         last_commit_age_ms: u64,
         /// Peers that the reporter reaches.
-        peers: usize,
+        #[serde(rename = "peers")]
+        reachable_peers: usize,
         /// The reason that the reporter gives.
         reason: String,
     },
     /// The operator changed the desired number of validators.
     Scaled {
         /// Current number of validators.
-        have: usize,
+        #[serde(rename = "have")]
+        current_validators: usize,
         /// Desired number of validators.
-        wanted: usize,
+        #[serde(rename = "wanted")]
+        target_validators: usize,
         /// Validators that do not vote. The set does not grow until they vote or are replaced.
-        failed: Vec<NodeId>,
+        #[serde(rename = "failed")]
+        non_voting_validators: Vec<NodeId>,
         /// Seconds for which validators delay each change that the offline keys have not approved.
-        delay_s: u64,
+        #[serde(rename = "delay_s")]
+        unapproved_change_delay_s: u64,
     },
     /// The operator drains or deletes a node.
     Leaving {
@@ -283,10 +298,11 @@ pub enum ClusterEvent {
         /// Whether the node is drained or deleted.
         how: DepartureKind,
         /// Whether the node is a validator, or is about to become one.
-        votes: bool,
+        #[serde(rename = "votes")]
+        is_or_becomes_validator: bool,
         /// First and last block whose state only this node holds.
-        #[serde(skip_serializing_if = "Option::is_none")]
-        unique_state: Option<[Height; 2]>,
+        #[serde(rename = "unique_state", skip_serializing_if = "Option::is_none")]
+        unreplicated_state_range: Option<[Height; 2]>,
     },
     /// An operator has a node killed, to simulate a crash.
     KillRequested {
@@ -346,16 +362,19 @@ pub enum ClusterEvent {
         /// The epoch in force.
         epoch: Epoch,
         /// Height of the last block.
-        height: Height,
+        #[serde(rename = "height")]
+        last_block_height: Height,
         /// Age of the last block.
-        seconds: u64,
+        #[serde(rename = "seconds")]
+        last_block_age_s: u64,
     },
     /// The chain produces blocks again after a halt.
     BlocksResumed {
         /// Height of the newest block.
         height: Height,
         /// Duration of the halt.
-        seconds: u64,
+        #[serde(rename = "seconds")]
+        halt_duration_s: u64,
     },
     /// The runtime can start nodes again.
     CanHeal,
@@ -543,34 +562,42 @@ impl fmt::Display for ClusterEvent {
                 write!(f, "failed nodes may not be restarted or replaced: {fault}")
             }
             Self::BlocksStopped {
-                height, seconds, ..
+                last_block_height: height,
+                last_block_age_s: seconds,
+                ..
             } => write!(
                 f,
                 "the chain halted at block {height}: no new block for {seconds} s"
             ),
-            Self::BlocksResumed { seconds, .. } => {
+            Self::BlocksResumed {
+                halt_duration_s: seconds,
+                ..
+            } => {
                 write!(f, "blocks have resumed after {seconds} s")
             }
             Self::CanHeal => f.write_str("nodes can be started again"),
             Self::DataLost { node } => write!(f, "the data directory of {node} has vanished"),
             Self::StartRequested { node } => write!(f, "{node} will be started with its data"),
             Self::Started {
-                start,
+                registry_start_counter: start,
                 chain_id,
-                nodes,
+                registered_nodes: nodes,
             } => write!(
                 f,
                 "registry started (start {start}), chain {chain_id} with {nodes} known nodes"
             ),
             Self::StartedForming {
-                start,
-                wanted,
-                nodes,
+                registry_start_counter: start,
+                required_genesis_validators: wanted,
+                registered_nodes: nodes,
             } => write!(
                 f,
                 "registry started (start {start}), forming the genesis with {wanted} nodes, {nodes} known"
             ),
-            Self::StartedWithoutStore { start, genesis } => write!(
+            Self::StartedWithoutStore {
+                registry_start_counter: start,
+                genesis,
+            } => write!(
                 f,
                 "registry started (start {start}), its store is empty but a chain with genesis {genesis} exists: restore the \
                  store, or adopt the chain"
@@ -630,8 +657,8 @@ impl fmt::Display for ClusterEvent {
             Self::Exited {
                 node,
                 how,
-                wait_ms,
-                crashes,
+                restart_delay_ms: wait_ms,
+                consecutive_crashes: crashes,
             } => write!(
                 f,
                 "{node} exited ({how}); restarting in {} s (consecutive crashes: {crashes})",
@@ -662,11 +689,11 @@ impl fmt::Display for ClusterEvent {
             }
             Self::NoBlocks {
                 node,
-                height,
+                undecided_height: height,
                 epoch,
                 round,
                 last_commit_age_ms,
-                peers,
+                reachable_peers: peers,
                 reason,
             } => write!(
                 f,
@@ -676,16 +703,16 @@ impl fmt::Display for ClusterEvent {
                 Duration::from_millis(*last_commit_age_ms).as_secs_f64()
             ),
             Self::Scaled {
-                have,
-                wanted,
-                failed,
-                delay_s,
+                current_validators: have,
+                target_validators: wanted,
+                non_voting_validators: failed,
+                unapproved_change_delay_s: delay_s,
             } => scaled::describe(f, *have, *wanted, failed, *delay_s),
             Self::Leaving {
                 node,
                 how,
-                votes,
-                unique_state,
+                is_or_becomes_validator: votes,
+                unreplicated_state_range: unique_state,
             } => {
                 if *votes {
                     write!(f, "{node} will leave the validator set and then stop; ")?;

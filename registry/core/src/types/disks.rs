@@ -34,7 +34,7 @@ pub struct VolumeToExpand {
     pub node: NodeId,
     /// Size of the file system as the node sees it, in bytes. `None` if the node has exited because
     /// the file system is full.
-    pub size_bytes: Option<u64>,
+    pub current_size_bytes: Option<u64>,
 }
 
 /// A decision about the space for a node's data.
@@ -52,7 +52,8 @@ pub enum DiskEvent {
         /// Label of the node.
         node: NodeId,
         /// The requested size, MiB.
-        mib: u64,
+        #[serde(rename = "mib")]
+        requested_size_mib: u64,
     },
     /// An operator accepted the loss of blocks that no running node holds.
     HistoryLossAccepted {
@@ -81,7 +82,10 @@ impl fmt::Display for DiskEvent {
             Self::HistoryLossAccepted { blocks } => {
                 write!(f, "the operator accepted the loss of {blocks}")
             }
-            Self::VolumeExpanding { node, mib } => {
+            Self::VolumeExpanding {
+                node,
+                requested_size_mib: mib,
+            } => {
                 write!(f, "expanding the volume of {node} to {mib} MiB")
             }
         }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use axolotl_common::registry_api::{Coded, Event, NodeState};
+use axolotl_common::registry_api::{CodedNotice, Event, NodeState};
 
 use super::{cluster_event::ClusterEvent, stored::StoreWrite, text::rfc3339};
 use crate::Now;
@@ -55,7 +55,7 @@ pub enum Effect {
 /// The outcome of an input. The answer may leave the process only after the effects are performed.
 #[derive(Clone, Debug)]
 #[must_use = "effects are to be performed, whatever the answer is"]
-pub struct Outcome<T> {
+pub struct InputOutcome<T> {
     /// Effects, to be performed in this order.
     pub effects: Vec<Effect>,
     /// The answer for the caller that gave the input.
@@ -64,18 +64,18 @@ pub struct Outcome<T> {
 
 /// Collects the effects of one turn, which is the handling of one input.
 #[derive(Debug)]
-pub(crate) struct TurnOutput {
+pub(crate) struct EffectCollector {
     /// Time of the turn.
-    pub(crate) at: Moment,
+    pub(crate) input_time: Moment,
     next_event_id: u64,
     effects: Vec<Effect>,
 }
 
-impl TurnOutput {
+impl EffectCollector {
     /// Starts a turn whose first event gets the ID `next_event_id`.
     pub(crate) fn new(at: Moment, next_event_id: u64) -> Self {
         Self {
-            at,
+            input_time: at,
             next_event_id,
             effects: Vec::new(),
         }
@@ -113,7 +113,7 @@ impl TurnOutput {
     pub(crate) fn event(&mut self, event: &ClusterEvent) {
         let log_entry = Event {
             id: self.allocate_event_id(),
-            time: rfc3339(self.at.wall_ms),
+            time: rfc3339(self.input_time.wall_ms),
             kind: event.kind(),
             node: event.node().cloned(),
             actor: event.actor().map(str::to_owned),

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use axolotl_common::{
     Member, PublicKey, ValidatorSet,
-    owners::{Endorsement, Owner, Ownership, Revocation, Tenure, placeholder},
+    owners::{Endorsement, Owner, Ownership, Revocation, SeatEntitlement, placeholder},
 };
 use serde::{Deserialize, Serialize};
 
@@ -59,12 +59,12 @@ impl Endorsements {
     }
 
     /// Returns the tenure with which a node gains a seat, which carries its endorsement. Without an
-    /// endorsement the tenure is [`Tenure::Held`], which validators refuse for a new
+    /// endorsement the tenure is [`SeatEntitlement::Held`], which validators refuse for a new
     /// holder.
-    pub(crate) fn tenure(&self, node: &Member) -> Tenure {
+    pub(crate) fn tenure(&self, node: &Member) -> SeatEntitlement {
         match self.endorsed.get(&node.public_key) {
-            Some(endorsement) => Tenure::Endorsed(endorsement.signature),
-            None => Tenure::Held,
+            Some(endorsement) => SeatEntitlement::Endorsed(endorsement.signature),
+            None => SeatEntitlement::Held,
         }
     }
 
@@ -79,7 +79,7 @@ impl Endorsements {
 
         for owner in &mut ownership.owners {
             let unrecorded: Vec<Revocation> = self.unrecorded_revocations(owner).copied().collect();
-            owner.revoked.extend(unrecorded);
+            owner.node_revocations.extend(unrecorded);
         }
 
         // A seat whose holder changes either becomes vacant or needs the new holder's endorsement.
@@ -91,7 +91,7 @@ impl Endorsements {
             }
             let is_vacant = *new_holder == placeholder(&old_set.record_hash(), position);
             seat.tenure = if is_vacant {
-                Tenure::Vacant
+                SeatEntitlement::Vacant
             } else {
                 self.tenure(new_holder)
             };

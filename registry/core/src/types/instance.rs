@@ -42,11 +42,13 @@ pub struct Instance {
     /// Label of the node.
     pub node: NodeId,
     /// Number of this start of the node.
-    pub generation: u64,
+    #[serde(rename = "generation")]
+    pub spawn_attempt: u64,
     /// Description for people.
     pub info: RuntimeInfo,
     /// Identifies the instance to its runtime. All other code only compares tokens for equality.
-    pub token: String,
+    #[serde(rename = "token")]
+    pub runtime_handle: String,
     /// JSON-RPC URL of the node as the host reaches it, where the runtime knows it.
     #[serde(default)]
     pub public_rpc_url: Option<String>,
@@ -57,24 +59,27 @@ pub struct Instance {
 
 /// The stored part of a managed node, which the registry starts and stops.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ManagedRecord {
+pub struct StoredManagedNode {
     /// The label under which the runtime runs the node.
     pub label: NodeId,
     /// The number in that label.
-    pub number: u64,
+    #[serde(rename = "number")]
+    pub node_number: u64,
     /// Whether the node is to be the first validator in the genesis.
-    pub leader: bool,
+    #[serde(rename = "leader")]
+    pub is_first_genesis_validator: bool,
     /// Whether the registry started the node as an observer.
     #[serde(default)]
     pub observer: bool,
     /// Whether the node is started as an archive node, because it replaces one.
-    #[serde(default)]
-    pub archive: bool,
+    #[serde(rename = "archive", default)]
+    pub is_archive_node: bool,
     /// What created the node.
     #[serde(default)]
     pub origin: InstanceOrigin,
     /// The number of attempts to start the node. It is stored before each attempt.
-    pub generation: u64,
+    #[serde(rename = "generation")]
+    pub spawn_attempts: u64,
     /// Set if the node was stopped on purpose. The registry then does not restart it.
     pub stopped: Option<DeliberateStop>,
     /// Set, with the reason, if the node is being removed. It is stored before the removal starts.
@@ -84,39 +89,43 @@ pub struct ManagedRecord {
     pub instance: Option<Instance>,
     /// The release with which the node was last started, stored before each start. `None` means the
     /// release in the registry's settings.
-    #[serde(default)]
-    pub release: Option<String>,
+    #[serde(rename = "release", default)]
+    pub last_started_release: Option<String>,
     /// The token of an instance that a registry has decided to stop, stored before the runtime is
     /// called. A replica that was paused may make that call long after another has replaced it, and
     /// the resulting exit must not be mistaken for a manual stop.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stop_ordered: Option<String>,
+    #[serde(
+        rename = "stop_ordered",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub stop_ordered_instance_handle: Option<String>,
 }
 
-impl ManagedRecord {
+impl StoredManagedNode {
     /// Returns the record of a node that was never started.
     pub fn new(number: u64, origin: InstanceOrigin) -> Self {
         Self {
             label: NodeId::numbered(number),
-            number,
-            leader: false,
+            node_number: number,
+            is_first_genesis_validator: false,
             observer: false,
-            archive: false,
+            is_archive_node: false,
             origin,
-            generation: 0,
+            spawn_attempts: 0,
             stopped: None,
             removing: None,
             instance: None,
-            release: None,
-            stop_ordered: None,
+            last_started_release: None,
+            stop_ordered_instance_handle: None,
         }
     }
 
     /// Returns whether a stop was ordered for the instance on record.
     pub(crate) fn awaits_stop(&self) -> bool {
-        self.instance
-            .as_ref()
-            .is_some_and(|instance| self.stop_ordered.as_ref() == Some(&instance.token))
+        self.instance.as_ref().is_some_and(|instance| {
+            self.stop_ordered_instance_handle.as_ref() == Some(&instance.runtime_handle)
+        })
     }
 
     /// Returns the generation for the next start of the node.
@@ -125,8 +134,8 @@ impl ManagedRecord {
         let instance_generation = self
             .instance
             .as_ref()
-            .map_or(0, |instance| instance.generation);
-        self.generation.max(instance_generation) + 1
+            .map_or(0, |instance| instance.spawn_attempt);
+        self.spawn_attempts.max(instance_generation) + 1
     }
 }
 
@@ -201,7 +210,7 @@ impl fmt::Display for CrashCause {
 
 /// Why an instance no longer runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum EndCause {
+pub enum InstanceEndCause {
     /// A person stopped the instance.
     Stopped(DeliberateStop),
     /// The registry stopped the instance.
@@ -214,7 +223,7 @@ pub enum EndCause {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstanceEnd {
     /// How the instance ended.
-    pub cause: EndCause,
+    pub cause: InstanceEndCause,
     /// When the end was observed.
     pub observed_at: Now,
 }
@@ -235,23 +244,23 @@ pub struct SpawnSpec {
     /// Label of the node.
     pub node: NodeId,
     /// Number of the node, which determines its addresses.
-    pub number: u64,
+    pub node_number: u64,
     /// Number of this start of the node.
-    pub generation: u64,
+    pub spawn_attempt: u64,
     /// Whether the node is to be the first validator in the genesis.
-    pub leader: bool,
+    pub is_first_genesis_validator: bool,
     /// Whether the node is an observer.
     pub observer: bool,
     /// Whether the node must keep the state of every block since the genesis.
-    pub archive: bool,
+    pub is_archive_node: bool,
     /// The machine with the node's data, if the runtime uses several and the node has run before.
     pub home_machine: Option<Machine>,
     /// The zones for a node that has no machine yet, best first. Empty if the runtime knows none.
-    pub zones: Vec<Zone>,
+    pub preferred_zones: Vec<Zone>,
     /// The zone under maintenance, which a runtime that chooses zones itself must avoid.
-    pub reserved_zone: Option<Zone>,
+    pub zone_under_maintenance: Option<Zone>,
     /// Path of the node's program, or its image. `None` means the one in the registry's settings.
-    pub release: Option<String>,
+    pub program_path_or_image: Option<String>,
 }
 
 impl SpawnSpec {
@@ -281,7 +290,7 @@ pub enum RuntimeCommand {
         /// Label of the node.
         node: NodeId,
         /// Instance that must be stopped first.
-        running: Option<Instance>,
+        instance_to_stop: Option<Instance>,
     },
     /// Destroy the key in the data of a removed node, and report the result to the core.
     DestroyKey(NodeId),
@@ -318,15 +327,15 @@ pub enum RuntimeChange {
     Signalled {
         /// Label of the node.
         node: NodeId,
-        /// [`Instance::token`] of the instance.
-        token: String,
+        /// [`Instance::runtime_handle`] of the instance.
+        runtime_handle: String,
     },
     /// An instance ended.
     Ended {
         /// Label of the node.
         node: NodeId,
-        /// [`Instance::token`] of the ended instance.
-        token: String,
+        /// [`Instance::runtime_handle`] of the ended instance.
+        runtime_handle: String,
         /// How the instance ended.
         exit: InstanceExit,
     },
@@ -334,15 +343,15 @@ pub enum RuntimeChange {
     Removed {
         /// Label of the node.
         node: NodeId,
-        /// [`Instance::token`] of the removed instance.
-        token: String,
+        /// [`Instance::runtime_handle`] of the removed instance.
+        runtime_handle: String,
     },
     /// An instance exists but cannot run, for example because its image cannot be pulled.
     Blocked {
         /// Label of the node.
         node: NodeId,
-        /// [`Instance::token`] of the instance.
-        token: String,
+        /// [`Instance::runtime_handle`] of the instance.
+        runtime_handle: String,
         /// The runtime's reason, or `None` once the problem is resolved.
         fault: Option<Notice>,
     },

@@ -14,12 +14,12 @@ use axolotl_common::{
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{milestone::BallotReason, reason::DeliberateStop};
+use super::{milestone::RecoveryBallotReason, reason::DeliberateStop};
 
 /// An event that incidents or the detection of halts depend on.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
-pub(crate) enum LoggedEvent {
+pub(crate) enum IncidentRelevantEvent {
     /// A node crashed, does not vote, equivocated or lost its data.
     #[serde(
         rename = "exited",
@@ -32,7 +32,7 @@ pub(crate) enum LoggedEvent {
     },
     Failed {
         node: NodeId,
-        why: FailureCause,
+        why: NodeFailureCause,
     },
     Stopped {
         node: NodeId,
@@ -65,28 +65,32 @@ pub(crate) enum LoggedEvent {
     },
     BlocksStopped {
         epoch: Epoch,
-        height: Height,
-        seconds: u64,
+        #[serde(rename = "height")]
+        last_block_height: Height,
+        #[serde(rename = "seconds")]
+        last_block_age_s: u64,
     },
     BlocksResumed {
         height: Height,
     },
     BallotOpened {
-        why: BallotReason,
+        why: RecoveryBallotReason,
     },
     RecordSigned {},
     Started {},
     QuorumReturned,
     GivenUp {},
     TakenOver {
-        sealed: bool,
+        #[serde(rename = "sealed")]
+        validators_had_sealed: bool,
     },
     IncidentDetected {
         node: Option<NodeId>,
         cause: Notice,
     },
     IncidentMeasured {
-        incident: u64,
+        #[serde(rename = "incident")]
+        opening_event_id: u64,
         longest_wait_ms: Option<u32>,
     },
 }
@@ -94,7 +98,7 @@ pub(crate) enum LoggedEvent {
 /// The causes of a node's failure that open an incident. Events with other causes do not parse.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "code", rename_all = "snake_case")]
-pub(crate) enum FailureCause {
+pub(crate) enum NodeFailureCause {
     Exited,
     Silent,
 }
@@ -108,7 +112,7 @@ pub(crate) enum LoggedSpawnReason {
     Leaving { node: NodeId },
 }
 
-impl LoggedEvent {
+impl IncidentRelevantEvent {
     /// Parses a stored event. Returns `None` if it is none of the events of this enum.
     pub(crate) fn parse(event: &Event) -> Option<Self> {
         Self::deserialize(json!({ "code": event.code, "data": event.data })).ok()

@@ -23,23 +23,26 @@ pub enum RecoveryMilestone {
     /// Validators that had sealed for an abandoned recovery vote again, in a later epoch.
     Healed {
         /// The epoch in force.
-        epoch: Epoch,
+        #[serde(rename = "epoch")]
+        epoch_in_force: Epoch,
     },
     /// The recovery is complete: the epoch that was to be replaced is no longer in force.
     #[serde(rename = "over")]
     #[strum(serialize = "over")]
     Completed {
         /// The epoch in force.
-        epoch: Epoch,
+        #[serde(rename = "epoch")]
+        epoch_in_force: Epoch,
     },
     /// An attempt was opened under a new ballot.
     BallotOpened {
         /// The ballot.
         ballot: Ballot,
         /// All epochs up to this one are to be sealed.
-        epoch: Epoch,
+        #[serde(rename = "epoch")]
+        seal_through_epoch: Epoch,
         /// Reason for the attempt.
-        why: BallotReason,
+        why: RecoveryBallotReason,
     },
     /// The same validators get a new epoch number, so that those which sealed can vote again.
     Renumbered,
@@ -48,20 +51,22 @@ pub enum RecoveryMilestone {
     /// A validator had already sealed before this attempt, so the recovery must be completed.
     SealFound,
     /// The survivors are ordered to seal.
-    SealOrdered(RecoveryArithmetic),
+    SealOrdered(RecoveryQuorumCounts),
     /// A quorum seemed to be back, but too few unsealed validators are alive, so recovery goes on.
     Continued,
     /// The recovery is abandoned, because a quorum that has not sealed continues the chain.
     GivenUp {
         /// Unsealed validators that are alive.
-        unsealed: usize,
+        #[serde(rename = "unsealed")]
+        live_unsealed_validators: usize,
         /// Validators that make a quorum.
         quorum: usize,
     },
     /// This registry took over from another one.
     TakenOver {
         /// Whether validators had sealed for the other registry.
-        sealed: bool,
+        #[serde(rename = "sealed")]
+        validators_had_sealed: bool,
     },
     /// A validator sealed.
     NodeSealed {
@@ -70,12 +75,14 @@ pub enum RecoveryMilestone {
         /// Key of the validator.
         key: PublicKey,
         /// The validator no longer votes up to this epoch.
-        epoch: Epoch,
+        #[serde(rename = "epoch")]
+        sealed_through_epoch: Epoch,
         /// Height of the validator's last block.
-        height: Height,
+        #[serde(rename = "height")]
+        head_height: Height,
     },
     /// The recovery's record was signed.
-    RecordSigned(StagingProgress),
+    RecordSigned(DraftStagingProgress),
     /// The operator authorised this registry to take over.
     TakeOverGranted {
         /// Number of validators that respond.
@@ -88,7 +95,8 @@ pub enum RecoveryMilestone {
         /// Number of survivors.
         survivors: usize,
         /// Number of survivors that are needed if none lies.
-        needed: usize,
+        #[serde(rename = "needed")]
+        survivors_needed_if_honest: usize,
     },
     /// The operator accepted a loss of data.
     LossAccepted {
@@ -97,9 +105,11 @@ pub enum RecoveryMilestone {
         /// Size of the validator set.
         validators: usize,
         /// Number of survivors that a recovery without data loss would need.
-        needed: usize,
+        #[serde(rename = "needed")]
+        survivors_needed_without_loss: usize,
         /// Whether another registry may have run a recovery.
-        contested: bool,
+        #[serde(rename = "contested")]
+        rival_recovery_possible: bool,
     },
 }
 
@@ -110,14 +120,22 @@ impl fmt::Display for RecoveryMilestone {
                 f,
                 "adopted epoch {epoch}: signed by this authority, but missing from this store"
             ),
-            Self::Healed { epoch } => {
+            Self::Healed {
+                epoch_in_force: epoch,
+            } => {
                 write!(
                     f,
                     "epoch {epoch} is in force: validators that sealed an earlier epoch are voting again"
                 )
             }
-            Self::Completed { epoch } => write!(f, "recovery complete: epoch {epoch} is in force"),
-            Self::BallotOpened { ballot, epoch, why } => {
+            Self::Completed {
+                epoch_in_force: epoch,
+            } => write!(f, "recovery complete: epoch {epoch} is in force"),
+            Self::BallotOpened {
+                ballot,
+                seal_through_epoch: epoch,
+                why,
+            } => {
                 write!(f, "ballot {ballot} for epoch {epoch}: {why}")
             }
             Self::Renumbered => SeatChange::Renumbered.fmt(f),
@@ -131,21 +149,24 @@ impl fmt::Display for RecoveryMilestone {
             Self::Continued => {
                 f.write_str("too few validators are unsealed: continuing the recovery")
             }
-            Self::GivenUp { unsealed, quorum } => write!(
+            Self::GivenUp {
+                live_unsealed_validators: unsealed,
+                quorum,
+            } => write!(
                 f,
                 "recovery abandoned: {unsealed} unsealed validators are alive (quorum {quorum})"
             ),
-            Self::TakenOver { sealed: true } => {
-                f.write_str("takeover complete; validators are sealed, so the recovery continues")
-            }
-            Self::TakenOver { sealed: false } => {
-                f.write_str("takeover complete; no validator is sealed")
-            }
+            Self::TakenOver {
+                validators_had_sealed: true,
+            } => f.write_str("takeover complete; validators are sealed, so the recovery continues"),
+            Self::TakenOver {
+                validators_had_sealed: false,
+            } => f.write_str("takeover complete; no validator is sealed"),
             Self::NodeSealed {
                 node,
                 key,
-                epoch,
-                height,
+                sealed_through_epoch: epoch,
+                head_height: height,
             } => {
                 match node {
                     Some(node) => node.fmt(f)?,
@@ -161,15 +182,18 @@ impl fmt::Display for RecoveryMilestone {
                 f,
                 "the operator authorised this registry to take over: {answering} of {validators} validators respond"
             ),
-            Self::SurvivorsTrusted { survivors, needed } => write!(
+            Self::SurvivorsTrusted {
+                survivors,
+                survivors_needed_if_honest: needed,
+            } => write!(
                 f,
                 "the operator trusts the {survivors} survivors; {needed} are required if none is Byzantine"
             ),
             Self::LossAccepted {
                 survivors,
                 validators,
-                needed,
-                contested,
+                survivors_needed_without_loss: needed,
+                rival_recovery_possible: contested,
             } => {
                 write!(
                     f,
@@ -188,7 +212,7 @@ impl fmt::Display for RecoveryMilestone {
 /// Why a recovery attempt is opened under a new ballot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum BallotReason {
+pub enum RecoveryBallotReason {
     /// Too few validators are alive.
     QuorumLost,
     /// The registry was restarted during a recovery.
@@ -203,7 +227,7 @@ pub enum BallotReason {
     MemberRevoked,
 }
 
-impl fmt::Display for BallotReason {
+impl fmt::Display for RecoveryBallotReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::QuorumLost => "quorum lost; querying the survivors",
@@ -223,39 +247,43 @@ impl fmt::Display for BallotReason {
 /// The numbers that justify a recovery: the survivors overlap with every quorum of the old epoch,
 /// and enough of the new validators can vote.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct RecoveryArithmetic {
+pub struct RecoveryQuorumCounts {
     /// The epoch to be replaced.
     pub epoch: Epoch,
     /// Number of validators in that epoch.
-    pub validators: usize,
+    #[serde(rename = "validators")]
+    pub old_validators: usize,
     /// Quorum of that epoch.
-    pub quorum: usize,
+    #[serde(rename = "quorum")]
+    pub old_quorum: usize,
     /// Number of that epoch's validators that respond.
     pub survivors: usize,
     /// Every quorum of that epoch contains at least this many survivors.
     #[serde(rename = "shared")]
     pub min_quorum_overlap: i64,
     /// How many of the survivors may lie without making the recovery unsafe.
-    pub margin: i64,
+    #[serde(rename = "margin")]
+    pub tolerated_lying_survivors: i64,
     /// Size of the new validator set.
     pub new_validators: usize,
     /// Number of new validators that can vote immediately.
-    pub new_voting: usize,
+    #[serde(rename = "new_voting")]
+    pub new_validators_ready: usize,
     /// Quorum of the new validator set.
     pub new_quorum: usize,
 }
 
-impl fmt::Display for RecoveryArithmetic {
+impl fmt::Display for RecoveryQuorumCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             epoch,
-            validators,
-            quorum,
+            old_validators: validators,
+            old_quorum: quorum,
             survivors,
             min_quorum_overlap: _,
-            margin,
+            tolerated_lying_survivors: margin,
             new_validators,
-            new_voting,
+            new_validators_ready: new_voting,
             new_quorum,
         } = self;
         write!(
@@ -269,37 +297,42 @@ impl fmt::Display for RecoveryArithmetic {
 
 /// How many nodes have staged a recovery's draft on their disks, and how many must.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct StagingProgress {
+pub struct DraftStagingProgress {
     /// Epoch of the draft.
     pub epoch: Epoch,
     /// Size of the new validator set.
     pub new_validators: usize,
     /// New validators that have staged the draft.
-    pub new_staged: usize,
+    #[serde(rename = "new_staged")]
+    pub new_validators_staged: usize,
     /// New validators that must stage the draft.
-    pub new_needed: usize,
+    #[serde(rename = "new_needed")]
+    pub new_validators_needed: usize,
     /// Validators of the old epoch that have staged the draft.
-    pub old_staged: usize,
+    #[serde(rename = "old_staged")]
+    pub old_validators_staged: usize,
     /// Validators of the old epoch that must stage the draft.
-    pub old_needed: usize,
+    #[serde(rename = "old_needed")]
+    pub old_validators_needed: usize,
 }
 
-impl StagingProgress {
+impl DraftStagingProgress {
     /// Returns whether enough nodes have staged the draft for the registry to sign it.
     pub(crate) fn is_enough(&self) -> bool {
-        self.new_staged >= self.new_needed && self.old_staged >= self.old_needed
+        self.new_validators_staged >= self.new_validators_needed
+            && self.old_validators_staged >= self.old_validators_needed
     }
 }
 
-impl fmt::Display for StagingProgress {
+impl fmt::Display for DraftStagingProgress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             epoch,
             new_validators,
-            new_staged,
-            new_needed,
-            old_staged,
-            old_needed,
+            new_validators_staged: new_staged,
+            new_validators_needed: new_needed,
+            old_validators_staged: old_staged,
+            old_validators_needed: old_needed,
         } = self;
         write!(
             f,

@@ -1,8 +1,8 @@
 //! What the store holds about registered nodes and their misconduct.
 
 use axolotl_common::{
-    Evidence, Member, NodeId, ProcessId, PublicKey, Versions, VolumeId, Zone,
-    registry_api::{Symptom, SymptomCode},
+    EquivocationEvidence, Member, NodeId, ProcessId, PublicKey, SupportedVersions, VolumeId, Zone,
+    registry_api::{NodeSymptom, SymptomCode},
 };
 use serde::{Deserialize, Serialize};
 
@@ -13,22 +13,22 @@ use crate::Now;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Equivocation {
     /// The two messages.
-    pub evidence: Evidence,
+    pub evidence: EquivocationEvidence,
     /// The node that first reported them.
     pub reporter: NodeId,
 }
 
 impl Equivocation {
     /// Returns the symptom that the status shows for the validator.
-    pub fn symptom(&self, known_since: Now, now: Now) -> Symptom {
-        Symptom {
+    pub fn symptom(&self, known_since: Now, now: Now) -> NodeSymptom {
+        NodeSymptom {
             code: SymptomCode::Equivocating,
             text: format!(
                 "{}; its key is stolen or in use twice, and is banned from voting: stop the node and give it a new data directory",
                 self.evidence
             ),
             height: self.evidence.height(),
-            age_ms: now.saturating_sub(known_since).as_millis() as u64,
+            last_vote_age_ms: now.saturating_sub(known_since).as_millis() as u64,
             reporters: vec![self.reporter.clone()],
         }
     }
@@ -51,20 +51,20 @@ impl NodeRecord {
     pub fn of_member(member: &Member, position: u64) -> Self {
         Self {
             label: member.node_id.clone(),
-            number: member.node_id.number().unwrap_or(position),
+            node_number: member.node_id.number().unwrap_or(position),
             public_key: member.public_key,
             volume_id: member.volume_id,
             incarnation: 0,
             process: ProcessId([0; 16]),
-            counter: 0,
-            is_leader: false,
+            last_registration_counter: 0,
+            requested_first_genesis_seat: false,
             observer: false,
             addresses: Vec::new(),
             http_url: String::new(),
             rpc_url: String::new(),
-            version: String::new(),
+            software_version: String::new(),
             zone: None,
-            versions: Versions::default(),
+            versions: SupportedVersions::default(),
             registered_ms: 0,
             superseded_by: None,
             // Assume an instance with the same label. The node's registration corrects this.
@@ -72,9 +72,9 @@ impl NodeRecord {
             approval: SeatApproval::Undecided,
             leaving: None,
             requested_label: None,
-            needs_endorsement: false,
-            archive: false,
-            full_copy: false,
+            admitted_by_endorsement: false,
+            is_archive_node: false,
+            keeps_all_blocks: false,
             full_copy_bytes: 0,
             growth: None,
         }
@@ -131,7 +131,8 @@ pub struct NodeRecord {
     /// The registry's name for the node, such as `node7`.
     pub label: NodeId,
     /// Position in the order of all nodes. For the label `node<k>` it is k.
-    pub number: u64,
+    #[serde(rename = "number")]
+    pub node_number: u64,
     /// The key that identifies the node.
     pub public_key: PublicKey,
     /// The ID of the node's data directory.
@@ -141,9 +142,11 @@ pub struct NodeRecord {
     /// The node's process that registered last.
     pub process: ProcessId,
     /// The request counter of the last registration that was stored.
-    pub counter: u64,
+    #[serde(rename = "counter")]
+    pub last_registration_counter: u64,
     /// Whether the node asked to be the first validator in the genesis.
-    pub is_leader: bool,
+    #[serde(rename = "is_leader")]
+    pub requested_first_genesis_seat: bool,
     /// Whether the node is an observer, which never becomes a validator.
     pub observer: bool,
     /// libp2p addresses without `/p2p/…`.
@@ -153,13 +156,14 @@ pub struct NodeRecord {
     /// URL of the node's JSON-RPC API.
     pub rpc_url: String,
     /// Version of the node's program.
-    pub version: String,
+    #[serde(rename = "version")]
+    pub software_version: String,
     /// The zone that the node reports.
     #[serde(default)]
     pub zone: Option<Zone>,
     /// The protocol versions and data formats that the node's program supports.
     #[serde(default)]
-    pub versions: Versions,
+    pub versions: SupportedVersions,
     /// Time of the registration, in milliseconds since 1970.
     pub registered_ms: u64,
     /// The label of the key that superseded this one, if there is one.
@@ -171,8 +175,12 @@ pub struct NodeRecord {
     #[serde(default, rename = "standing")]
     pub approval: SeatApproval,
     /// Whether the node was admitted by an owner's endorsement rather than by a token.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub needs_endorsement: bool,
+    #[serde(
+        rename = "needs_endorsement",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub admitted_by_endorsement: bool,
     /// Set when the operator drains or deletes the node.
     #[serde(default)]
     pub leaving: Option<DepartureKind>,
@@ -181,12 +189,12 @@ pub struct NodeRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requested_label: Option<NodeId>,
     /// Whether the node last reported that it is an archive node, with the state of every block.
-    #[serde(default)]
-    pub archive: bool,
+    #[serde(rename = "archive", default)]
+    pub is_archive_node: bool,
     /// Whether the node is designated to keep every block. Only the node's own report shows that it
     /// has promised to do so.
-    #[serde(default)]
-    pub full_copy: bool,
+    #[serde(rename = "full_copy", default)]
+    pub keeps_all_blocks: bool,
     /// Approximate size of the node's data if it is a full copy, or 0 if that is unknown. It is
     /// needed to choose a successor while the node is down.
     #[serde(default)]
@@ -211,11 +219,12 @@ pub enum DepartureKind {
 /// The last replacement of a running validator whose votes did not reach the others. It is stored
 /// to limit how often that is done, and to notice when the successor has the same problem.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LostVotesSwap {
+pub struct UndeliveredVotesSwap {
     /// Key of the replaced validator.
     pub replaced: PublicKey,
     /// How often the replaced validator's data directory had been started by then.
-    pub incarnation: u64,
+    #[serde(rename = "incarnation")]
+    pub replaced_node_incarnation: u64,
     /// Key of the node that took the seat.
     pub successor: PublicKey,
     /// Time of the decision, in milliseconds since 1970.

@@ -11,7 +11,7 @@ use super::{refusal::CallRefusal, text::join_labels};
 /// Why a call about the owners is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
 #[serde(tag = "reason", rename_all = "snake_case")]
-pub enum OwnerRefusal {
+pub enum OwnershipCallRefusal {
     /// The call applies only to a chain with owners.
     #[error("this chain has no owners; `axolotl registry owners init` gives it some")]
     NoOwners,
@@ -43,20 +43,22 @@ pub enum OwnerRefusal {
     /// Some validators run a release that does not support owners, or the charter.
     #[error(
         "{} must first be upgraded to a release that supports this change of the owners",
-        join_labels(nodes, ", ")
+        join_labels(validators_lacking_support, ", ")
     )]
     Unsupported {
         /// The validators.
-        nodes: Vec<NodeId>,
+        #[serde(rename = "nodes")]
+        validators_lacking_support: Vec<NodeId>,
     },
     /// The chain would halt after the change.
     #[error(
-        "only {voting} of the new validators would be voting (quorum {quorum}); first endorse and start a node for each new \
+        "only {voting_new_validators} of the new validators would be voting (quorum {quorum}); first endorse and start a node for each new \
          seat. A new owner can do that once it is added with --seats 0"
     )]
     Quorum {
         /// New validators that would vote.
-        voting: usize,
+        #[serde(rename = "voting")]
+        voting_new_validators: usize,
         /// Quorum of the new validator set.
         quorum: usize,
     },
@@ -82,18 +84,19 @@ pub enum OwnerRefusal {
     Revoked,
     /// The owner has reached the limit of endorsements, and all the endorsed nodes have registered.
     #[error(
-        "{owner} has {most} endorsed nodes, which is the limit; revoke one that is no longer used"
+        "{owner} has {max_endorsed_nodes} endorsed nodes, which is the limit; revoke one that is no longer used"
     )]
     TooMany {
         /// The owner.
         owner: OwnerName,
         /// The limit.
-        most: usize,
+        #[serde(rename = "most")]
+        max_endorsed_nodes: usize,
     },
 }
 
-impl From<OwnerRefusal> for CallRefusal {
-    fn from(why: OwnerRefusal) -> Self {
+impl From<OwnershipCallRefusal> for CallRefusal {
+    fn from(why: OwnershipCallRefusal) -> Self {
         Self::Owners { why }
     }
 }

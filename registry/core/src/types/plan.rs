@@ -12,8 +12,8 @@ use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
 use super::{
-    policy::{AlertPolicy, ConditionDeclaration},
-    reason::{Fence, NodeStateReason, RemovalReason},
+    policy::{AlertPolicy, HealthConditionDeclaration},
+    reason::{NodeStateReason, RegistryFenceReason, RemovalReason},
 };
 use crate::{
     Now,
@@ -49,23 +49,29 @@ pub enum SpawnReason {
     #[strum(serialize = "more")]
     ScaleUp {
         /// Current number of validators.
-        have: usize,
+        #[serde(rename = "have")]
+        current_validators: usize,
         /// Desired number of validators.
-        wanted: usize,
+        #[serde(rename = "wanted")]
+        target_validators: usize,
     },
     /// There are fewer spares than desired.
     Spares {
         /// Number of spares that are ready or joining.
-        have: usize,
+        #[serde(rename = "have")]
+        current_spares: usize,
         /// Desired number of spares.
-        wanted: usize,
+        #[serde(rename = "wanted")]
+        target_spares: usize,
     },
     /// There are fewer observers than desired.
     Observers {
         /// Current number of observers.
-        have: usize,
+        #[serde(rename = "have")]
+        current_observers: usize,
         /// Desired number of observers.
-        wanted: usize,
+        #[serde(rename = "wanted")]
+        target_observers: usize,
     },
 }
 
@@ -77,9 +83,9 @@ impl fmt::Display for SpawnReason {
             Self::Genesis => f.write_str("required for the genesis"),
             Self::Failed { node, why } => write!(f, "replaces {node}: {why}"),
             Self::Leaving { node } => write!(f, "replaces {node}, which is leaving"),
-            Self::ScaleUp { have, wanted } => write!(f, "{have} of {wanted} desired validators"),
-            Self::Spares { have, wanted } => write!(f, "{have} of {wanted} desired spares"),
-            Self::Observers { have, wanted } => write!(f, "{have} of {wanted} desired observers"),
+            Self::ScaleUp { current_validators: have, target_validators: wanted } => write!(f, "{have} of {wanted} desired validators"),
+            Self::Spares { current_spares: have, target_spares: wanted } => write!(f, "{have} of {wanted} desired spares"),
+            Self::Observers { current_observers: have, target_observers: wanted } => write!(f, "{have} of {wanted} desired observers"),
         }
     }
 }
@@ -99,21 +105,24 @@ pub enum SeatChange {
         /// The validator.
         node: NodeId,
         /// The node that takes the seat.
-        by: NodeId,
+        #[serde(rename = "by")]
+        successor: NodeId,
     },
     /// A spare takes the seat of a validator whose zone holds more validators than may fail.
     Moved {
         /// The validator.
         node: NodeId,
         /// The spare.
-        by: NodeId,
+        #[serde(rename = "by")]
+        successor: NodeId,
     },
     /// A spare takes the seat of a validator whose zone is reserved for maintenance.
     Evacuated {
         /// The validator.
         node: NodeId,
         /// The spare.
-        by: NodeId,
+        #[serde(rename = "by")]
+        successor: NodeId,
     },
     /// A node joins the validator set in an additional seat.
     Added {
@@ -125,9 +134,11 @@ pub enum SeatChange {
         /// The validator.
         node: NodeId,
         /// Current number of validators.
-        have: usize,
+        #[serde(rename = "have")]
+        current_validators: usize,
         /// Desired number of validators.
-        wanted: usize,
+        #[serde(rename = "wanted")]
+        target_validators: usize,
     },
     /// The operator proposes a change of the owners.
     Owners {
@@ -137,7 +148,8 @@ pub enum SeatChange {
     /// A proposed change of the owners is issued again, because another record has voided it.
     Reissued {
         /// Epoch of the voided proposal.
-        voided: Epoch,
+        #[serde(rename = "voided")]
+        voided_epoch: Epoch,
     },
     /// The validators stay the same. The record puts this registry's appointment on the chain.
     Anchor,
@@ -173,19 +185,19 @@ impl fmt::Display for SeatChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Leaves { node } => write!(f, "{node} leaves"),
-            Self::Replaced { node, by } => write!(f, "{by} replaces {node}"),
-            Self::Moved { node, by } => {
+            Self::Replaced { node, successor: by } => write!(f, "{by} replaces {node}"),
+            Self::Moved { node, successor: by } => {
                 write!(f, "{by} replaces {node}, whose zone holds too many validators")
             }
-            Self::Evacuated { node, by } => {
+            Self::Evacuated { node, successor: by } => {
                 write!(f, "{by} replaces {node}, whose zone is under maintenance")
             }
             Self::Added { node } => write!(f, "{node} joins"),
-            Self::Surplus { node, have, wanted } => {
+            Self::Surplus { node, current_validators: have, target_validators: wanted } => {
                 write!(f, "{node} leaves: {have} validators, {wanted} desired")
             }
             Self::Owners { change } => change.fmt(f),
-            Self::Reissued { voided } => write!(f, "proposal {voided} is issued again, and needs new approvals"),
+            Self::Reissued { voided_epoch: voided } => write!(f, "proposal {voided} is issued again, and needs new approvals"),
             Self::Anchor => f.write_str("the appointment of this registry is recorded"),
             Self::Revocations => f.write_str("the owners' revocations are recorded"),
             Self::Renumbered => f.write_str(
@@ -210,30 +222,37 @@ impl fmt::Display for SeatChange {
 #[strum(serialize_all = "snake_case")]
 pub enum QuorumShortfall {
     /// The new validator set would have no live quorum.
-    #[error("{living} of the {n} new validators would be voting (quorum {quorum})")]
+    #[error(
+        "{voting_validators} of the {validator_count} new validators would be voting (quorum {quorum})"
+    )]
     #[serde(rename = "next")]
     #[strum(serialize = "next")]
     NewSet {
         /// New validators that would vote.
-        living: usize,
+        #[serde(rename = "living")]
+        voting_validators: usize,
         /// Size of the new validator set.
-        n: usize,
+        #[serde(rename = "n")]
+        validator_count: usize,
         /// Quorum of the new validators.
         quorum: usize,
     },
     /// Too few of the current validators vote to finalise the change.
-    #[error("{voting} of {n} validators are voting, {quorum} must finalise the change")]
+    #[error(
+        "{voting} of {validator_count} validators are voting, {quorum} must finalise the change"
+    )]
     Voting {
         /// Validators that vote.
         voting: usize,
         /// Size of the validator set.
-        n: usize,
+        #[serde(rename = "n")]
+        validator_count: usize,
         /// Quorum of the validator set.
         quorum: usize,
     },
     /// As [`Self::Voting`], but a validator counts only if there is a recent report about it.
     #[error(
-        "{voting} of {n} current validators are voting according to recent heartbeats; {quorum} must finalise the change"
+        "{voting} of {validator_count} current validators are voting according to recent heartbeats; {quorum} must finalise the change"
     )]
     #[serde(rename = "present")]
     #[strum(serialize = "present")]
@@ -241,41 +260,49 @@ pub enum QuorumShortfall {
         /// Validators that vote, according to recent reports.
         voting: usize,
         /// Size of the validator set.
-        n: usize,
+        #[serde(rename = "n")]
+        validator_count: usize,
         /// Quorum of the validator set.
         quorum: usize,
     },
     /// The other validators would not form a quorum while one is restarted.
-    #[error("{voting} of {n} validators would be voting meanwhile (quorum {quorum})")]
+    #[error(
+        "{voting_during_restart} of {validator_count} validators would be voting meanwhile (quorum {quorum})"
+    )]
     Restart {
         /// Validators that would vote during the restart.
-        voting: usize,
+        #[serde(rename = "voting")]
+        voting_during_restart: usize,
         /// Size of the validator set.
-        n: usize,
+        #[serde(rename = "n")]
+        validator_count: usize,
         /// Quorum of the validator set.
         quorum: usize,
     },
     /// The new validator set would have no quorum without the zone that is under maintenance.
     #[error(
-        "{outside} of the {n} new validators would be outside the zone under maintenance (quorum {quorum})"
+        "{validators_in_other_zones} of the {validator_count} new validators would be outside the zone under maintenance (quorum {quorum})"
     )]
     Maintenance {
         /// New validators in other zones.
-        outside: usize,
+        #[serde(rename = "outside")]
+        validators_in_other_zones: usize,
         /// Size of the new validator set.
-        n: usize,
+        #[serde(rename = "n")]
+        validator_count: usize,
         /// Quorum of the new validators.
         quorum: usize,
     },
     /// Fewer than `MIN_NODES` validators would be left, and this registry cannot start another.
     #[error(
-        "{left} validators would be left, MIN_NODES is {min}, and this registry cannot start another"
+        "{remaining_validators} validators would be left, MIN_NODES is {min}, and this registry cannot start another"
     )]
     #[serde(rename = "floor")]
     #[strum(serialize = "floor")]
     BelowMinNodes {
         /// Validators that would be left.
-        left: usize,
+        #[serde(rename = "left")]
+        remaining_validators: usize,
         /// Fewest validators allowed.
         min: usize,
     },
@@ -373,7 +400,8 @@ pub enum PlanWaitReason {
     /// Further spares would leave too little space on the disk that the nodes share.
     SpareSpace {
         /// Number of spares that are not added.
-        missing: usize,
+        #[serde(rename = "missing")]
+        spares_not_added: usize,
     },
     /// A node that has caught up may become a validator once an operator approves it.
     Approval {
@@ -401,11 +429,14 @@ pub enum PlanWaitReason {
     #[strum(serialize = "room")]
     NodeLimit {
         /// Number of missing nodes.
-        missing: usize,
+        #[serde(rename = "missing")]
+        nodes_still_needed: usize,
         /// Number of live nodes.
-        living: usize,
+        #[serde(rename = "living")]
+        live_nodes: usize,
         /// The limit.
-        most: usize,
+        #[serde(rename = "most")]
+        max_nodes: usize,
     },
     /// A failed validator is not replaced until another one has sent a heartbeat, which shows that
     /// the registry itself is not cut off.
@@ -417,9 +448,11 @@ pub enum PlanWaitReason {
     /// on a copy of the store, while the validators use another registry.
     Contact {
         /// Validators that have called.
-        have: usize,
+        #[serde(rename = "have")]
+        validators_heard_from: usize,
         /// Validators that must call.
-        needed: usize,
+        #[serde(rename = "needed")]
+        required_validators: usize,
     },
     /// A validator's votes do not reach the others, but another validator has failed and is
     /// replaced first.
@@ -429,7 +462,8 @@ pub enum PlanWaitReason {
         /// Label of the validator whose votes are lost.
         node: NodeId,
         /// Label of the failed validator.
-        gone: NodeId,
+        #[serde(rename = "gone")]
+        failed_validator: NodeId,
     },
     /// A validator's votes do not reach the others, but its replacement is deferred, because
     /// another validator was recently replaced for the same reason.
@@ -437,7 +471,8 @@ pub enum PlanWaitReason {
         /// Label of the node.
         node: NodeId,
         /// Minutes until the node may be replaced.
-        minutes: u64,
+        #[serde(rename = "minutes")]
+        remaining_minutes: u64,
     },
     /// A validator's votes do not reach the others, nor did those of its predecessor. Another
     /// replacement would not help, so an operator has to act.
@@ -452,23 +487,27 @@ pub enum PlanWaitReason {
     /// A record is signed, and no block carries it yet.
     Record {
         /// Epoch of the record.
-        epoch: Epoch,
+        #[serde(rename = "epoch")]
+        pending_record_epoch: Epoch,
     },
     /// A change of the validator set is deferred, because the old or the new set lacks a quorum.
     Quorum {
         /// The change.
         change: SeatChange,
         /// Which quorum is lacking, with the numbers.
-        lack: QuorumShortfall,
+        #[serde(rename = "lack")]
+        shortfall: QuorumShortfall,
     },
     /// More validators are desired, but the set does not grow while a validator is down.
     #[serde(rename = "raise")]
     #[strum(serialize = "raise")]
     ScaleUpDeferred {
         /// Current number of validators.
-        have: usize,
+        #[serde(rename = "have")]
+        current_validators: usize,
         /// Desired number of validators.
-        wanted: usize,
+        #[serde(rename = "wanted")]
+        target_validators: usize,
     },
     /// An upgrade waits. The reason provides the code.
     #[serde(untagged)]
@@ -477,7 +516,7 @@ pub enum PlanWaitReason {
     /// The registry does not act at all. The fence provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
-    Fenced(Fence),
+    Fenced(RegistryFenceReason),
 }
 
 /// Progress of a recovery.
@@ -517,7 +556,7 @@ impl PlanWaitReason {
 
     /// Returns the alerting policy of each reason that needs a person, with an example of it for
     /// the documentation.
-    pub fn declarations() -> Vec<ConditionDeclaration> {
+    pub fn declarations() -> Vec<HealthConditionDeclaration> {
         let blocked = AlertPolicy::critical("AxolotlHealingBlocked");
         let node = NodeId::numbered;
         vec![
@@ -562,7 +601,7 @@ impl fmt::Display for PlanWaitReason {
             ),
             Self::Candidate { node, why } => write!(f, "{node} is joining: {why}"),
             Self::SpareNotReady { node, why } => write!(f, "spare {node} is not ready: {why}"),
-            Self::SpareSpace { missing } => write!(
+            Self::SpareSpace { spares_not_added: missing } => write!(
                 f,
                 "spares not added: {missing}; they would leave less free space on the nodes' disk than one node's data takes. \
                  Enlarge the disk, or lower SPARE_NODES"
@@ -585,9 +624,9 @@ impl fmt::Display for PlanWaitReason {
                 "the most recently added nodes never joined; backing off before adding another",
             ),
             Self::NodeLimit {
-                missing,
-                living,
-                most,
+                nodes_still_needed: missing,
+                live_nodes: living,
+                max_nodes: most,
             } => write!(
                 f,
                 "{missing} more needed, but {living} nodes are alive and MAX_NODES is {most}"
@@ -595,16 +634,16 @@ impl fmt::Display for PlanWaitReason {
             Self::Confirmation { node } => {
                 write!(f, "waiting for a heartbeat from another validator before replacing {node}")
             }
-            Self::Contact { have, needed } => write!(
+            Self::Contact { validators_heard_from: have, required_validators: needed } => write!(
                 f,
                 "no node is created until enough validators have contacted this registry ({have} of {needed}): it may be \
                  running on a copy of the store while they use another registry"
             ),
-            Self::FailedValidatorFirst { node, gone } => write!(
+            Self::FailedValidatorFirst { node, failed_validator: gone } => write!(
                 f,
                 "votes from {node} do not reach the other validators; replacing {gone} first"
             ),
-            Self::SwapPause { node, minutes } => write!(
+            Self::SwapPause { node, remaining_minutes: minutes } => write!(
                 f,
                 "votes from {node} do not reach the other validators; another validator was recently replaced for the same \
                  reason, next replacement in {minutes} min"
@@ -616,11 +655,11 @@ impl fmt::Display for PlanWaitReason {
                  validators"
             ),
             Self::Recovery(progress) => progress.summary.fmt(f),
-            Self::Record { epoch } => {
+            Self::Record { pending_record_epoch: epoch } => {
                 write!(f, "epoch {epoch} is signed and waiting for inclusion in a block")
             }
-            Self::Quorum { change, lack } => write!(f, "change deferred ({change}): {lack}"),
-            Self::ScaleUpDeferred { have, wanted } => write!(
+            Self::Quorum { change, shortfall: lack } => write!(f, "change deferred ({change}): {lack}"),
+            Self::ScaleUpDeferred { current_validators: have, target_validators: wanted } => write!(
                 f,
                 "{have} of {wanted} desired validators: scaling up resumes once no validator is down"
             ),
@@ -634,7 +673,7 @@ pub struct Plan {
     /// Actions, to be performed in this order.
     pub actions: Vec<PlanAction>,
     /// Work in progress, and reasons for waiting.
-    pub waiting: Vec<PlanWaitReason>,
+    pub wait_reasons: Vec<PlanWaitReason>,
     /// When to plan again, even if nothing happens until then.
     pub replan_at: Option<Now>,
 }
@@ -644,7 +683,7 @@ impl Plan {
     /// Those that need a person are left out: [`Self::alerts`] returns them.
     pub fn status_notices(&self) -> Vec<Notice> {
         let (transient, lasting): (Vec<&PlanWaitReason>, Vec<&PlanWaitReason>) = self
-            .waiting
+            .wait_reasons
             .iter()
             .filter(|reason| !reason.is_alert())
             .partition(|reason| reason.is_transient());
@@ -658,7 +697,7 @@ impl Plan {
 
     /// Returns the reasons for waiting that need a person.
     pub fn alerts(&self) -> impl Iterator<Item = Notice> + '_ {
-        self.waiting
+        self.wait_reasons
             .iter()
             .filter(|reason| reason.is_alert())
             .map(Notice::from)

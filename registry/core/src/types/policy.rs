@@ -4,7 +4,7 @@
 //! how severe it is, when it raises which alert, and whether it fails `axolotl status --check`.
 //! Each enum of conditions declares the policies of its variants, next to their messages.
 
-use axolotl_common::registry_api::{CheckLevel, Coded, Notice, Severity};
+use axolotl_common::registry_api::{CheckLevel, CodedNotice, Notice, Severity};
 
 /// Default time for which a condition must last before it alerts. After the registry starts, it
 /// takes a few heartbeats until validators count as healthy, and that must not raise an alert.
@@ -16,27 +16,27 @@ pub struct AlertPolicy {
     /// How urgently the condition needs a person.
     pub severity: Severity,
     /// How long the condition must last before it alerts, in seconds.
-    pub delay_s: u64,
+    pub alert_delay_s: u64,
     /// The least strict mode of `axolotl status --check` that the condition fails.
-    pub failing_check: Option<CheckLevel>,
+    pub lowest_failing_check_level: Option<CheckLevel>,
     /// The name of the Prometheus alert, which is also the title of its section in the runbooks.
-    pub alert: Option<&'static str>,
+    pub prometheus_alert_name: Option<&'static str>,
 }
 
 impl AlertPolicy {
     /// The policy for a condition that an operator has chosen, or only needs to know about.
     pub(crate) const INFO: Self = Self {
         severity: Severity::Info,
-        delay_s: DEFAULT_DELAY_S,
-        failing_check: None,
-        alert: None,
+        alert_delay_s: DEFAULT_DELAY_S,
+        lowest_failing_check_level: None,
+        prometheus_alert_name: None,
     };
 
     /// Returns the policy for a warning, which raises `alert` but fails no status check.
     pub(crate) const fn warning(alert: &'static str) -> Self {
         Self {
             severity: Severity::Warning,
-            alert: Some(alert),
+            prometheus_alert_name: Some(alert),
             ..Self::INFO
         }
     }
@@ -51,13 +51,16 @@ impl AlertPolicy {
 
     /// Makes the condition alert only after it has lasted for `delay_s` seconds.
     pub(crate) const fn with_delay_s(self, delay_s: u64) -> Self {
-        Self { delay_s, ..self }
+        Self {
+            alert_delay_s: delay_s,
+            ..self
+        }
     }
 
     /// Makes the condition fail both the ordinary and the strict status check.
     pub(crate) const fn fails_check(self) -> Self {
         Self {
-            failing_check: Some(CheckLevel::Check),
+            lowest_failing_check_level: Some(CheckLevel::Check),
             ..self
         }
     }
@@ -65,15 +68,15 @@ impl AlertPolicy {
     /// Makes the condition fail only the strict status check.
     pub(crate) const fn fails_strict(self) -> Self {
         Self {
-            failing_check: Some(CheckLevel::Strict),
+            lowest_failing_check_level: Some(CheckLevel::Strict),
             ..self
         }
     }
 
     /// Declares this policy for the code of `sample`.
-    pub(crate) fn declare(self, sample: &impl Coded) -> ConditionDeclaration {
-        ConditionDeclaration {
-            sample: sample.into(),
+    pub(crate) fn declare(self, sample: &impl CodedNotice) -> HealthConditionDeclaration {
+        HealthConditionDeclaration {
+            example_notice: sample.into(),
             policy: self,
         }
     }
@@ -81,9 +84,9 @@ impl AlertPolicy {
 
 /// An entry in the [catalogue of conditions](crate::features::health::conditions).
 #[derive(Clone, Debug)]
-pub struct ConditionDeclaration {
+pub struct HealthConditionDeclaration {
     /// The condition's code, with example data and text for the reference documentation.
-    pub sample: Notice,
+    pub example_notice: Notice,
     /// How the condition is reported.
     pub policy: AlertPolicy,
 }

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
 
 use super::{
-    instance::{CrashCause, EndCause},
+    instance::{CrashCause, InstanceEndCause},
     platform::Platform,
-    policy::{AlertPolicy, ConditionDeclaration},
+    policy::{AlertPolicy, HealthConditionDeclaration},
     text::join_labels,
 };
 
@@ -90,7 +90,8 @@ pub enum NodeStateReason {
     /// Another key has taken the node's label.
     KeyReplaced {
         /// Label of the other key.
-        by: NodeId,
+        #[serde(rename = "by")]
+        successor: NodeId,
     },
     /// No node holds the seat.
     Vacant,
@@ -110,7 +111,8 @@ pub enum NodeStateReason {
     Silent {
         /// Age of the last heartbeat in whole seconds; `None` if there was none since the node was
         /// started.
-        seconds: Option<u64>,
+        #[serde(rename = "seconds")]
+        heartbeat_age_s: Option<u64>,
     },
     /// The node's heartbeat is overdue. This has the code of [`Self::Silent`] but no duration, so
     /// that plans with this reason do not differ from one second to the next.
@@ -120,7 +122,8 @@ pub enum NodeStateReason {
     /// The node's heartbeats have stopped, but its peers still reach it.
     ReachedByPeers {
         /// Age of the last heartbeat, as in [`Self::Silent`].
-        seconds: Option<u64>,
+        #[serde(rename = "seconds")]
+        heartbeat_age_s: Option<u64>,
     },
     /// A person stopped the node.
     Stopped {
@@ -138,7 +141,8 @@ pub enum NodeStateReason {
         /// The runtime's observation.
         how: CrashCause,
         /// Crashes in a row.
-        crashes: u32,
+        #[serde(rename = "crashes")]
+        consecutive_crashes: u32,
     },
     /// The node crashed several times within a short time.
     CrashLoop,
@@ -179,13 +183,13 @@ pub enum NodeStateReason {
 impl NodeStateReason {
     /// Returns the reason for a node that is down, given why its instance ended and how often it
     /// has crashed in a row.
-    pub(crate) fn of_end(end: &EndCause, crashes: u32) -> Self {
+    pub(crate) fn of_end(end: &InstanceEndCause, crashes: u32) -> Self {
         match end {
-            EndCause::Stopped(stop) => Self::Stopped { how: *stop },
-            EndCause::ByRegistry => Self::StoppedByRegistry,
-            EndCause::Crash(how) => Self::Exited {
+            InstanceEndCause::Stopped(stop) => Self::Stopped { how: *stop },
+            InstanceEndCause::ByRegistry => Self::StoppedByRegistry,
+            InstanceEndCause::Crash(how) => Self::Exited {
                 how: how.clone(),
-                crashes,
+                consecutive_crashes: crashes,
             },
         }
     }
@@ -202,16 +206,16 @@ impl fmt::Display for NodeStateReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::DataLost => f.write_str("its data directory has vanished"),
-            Self::KeyReplaced { by } => write!(f, "replaced by another key, registered as {by}"),
+            Self::KeyReplaced { successor: by } => write!(f, "replaced by another key, registered as {by}"),
             Self::Vacant => f.write_str("the seat is vacant"),
             Self::RevokedByOwner => f.write_str("revoked by its owner"),
             Self::Unregistered => f.write_str("not registered with this registry"),
             Self::NotRegisteredYet => f.write_str("started, not registered yet"),
             Self::NoHeartbeatYet => f.write_str("registered, no heartbeat yet"),
             Self::NotSeenSinceStart => f.write_str("no heartbeat since the registry started"),
-            Self::Silent { seconds } => write_heartbeat_age(f, *seconds),
+            Self::Silent { heartbeat_age_s: seconds } => write_heartbeat_age(f, *seconds),
             Self::HeartbeatOverdue => f.write_str("no heartbeat"),
-            Self::ReachedByPeers { seconds } => {
+            Self::ReachedByPeers { heartbeat_age_s: seconds } => {
                 write_heartbeat_age(f, *seconds)?;
                 f.write_str(", but reachable by its peers")
             }
@@ -221,8 +225,8 @@ impl fmt::Display for NodeStateReason {
             Self::NoContainer => {
                 f.write_str("its container is gone; `docker-compose up -d` recreates it")
             }
-            Self::Exited { how, crashes: 0 } => how.fmt(f),
-            Self::Exited { how, crashes } => write!(
+            Self::Exited { how, consecutive_crashes: 0 } => how.fmt(f),
+            Self::Exited { how, consecutive_crashes: crashes } => write!(
                 f,
                 "{how}; consecutive crashes: {crashes}, restarting with exponential back-off"
             ),
@@ -252,7 +256,7 @@ impl fmt::Display for NodeStateReason {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum Fence {
+pub enum RegistryFenceReason {
     /// A node has reported a genesis although the store has none.
     ForeignGenesis {
         /// Hash of that genesis.
@@ -263,13 +267,15 @@ pub enum Fence {
     /// The store is older than the chain.
     OldStore {
         /// An epoch that validators report, and that was never signed with this store.
-        reported: Epoch,
+        #[serde(rename = "reported")]
+        epoch_reported_by_validators: Epoch,
     },
     /// Validators refuse this registry, because they have accepted a registry start that this store
     /// does not know.
     Refused {
         /// Each such validator, with the counter of the start that it has accepted.
-        by: Vec<(NodeId, u64)>,
+        #[serde(rename = "by")]
+        accepted_registry_start_counters: Vec<(NodeId, u64)>,
     },
     /// This registry does not hold the lease, so another one may hold it.
     NoLease,
@@ -291,9 +297,11 @@ pub enum Fence {
     /// reached.
     OldCopy {
         /// The archive's epoch.
-        epoch: Epoch,
+        #[serde(rename = "epoch")]
+        archive_epoch: Epoch,
         /// The archive's timeline, if that is also later than the site's.
-        timeline: Option<Epoch>,
+        #[serde(rename = "timeline")]
+        later_archive_timeline: Option<Epoch>,
         /// Selects the advice in the message.
         platform: Platform,
     },
@@ -306,9 +314,9 @@ pub enum Fence {
     },
 }
 
-impl Fence {
+impl RegistryFenceReason {
     /// Returns the alerting policy of each fence, with an example of it for the documentation.
-    pub fn declarations(platform: Platform) -> Vec<ConditionDeclaration> {
+    pub fn declarations(platform: Platform) -> Vec<HealthConditionDeclaration> {
         let fenced = AlertPolicy::critical("AxolotlRegistryFenced");
         let blocked = AlertPolicy::critical("AxolotlHealingBlocked");
         let node = NodeId::numbered;
@@ -319,14 +327,16 @@ impl Fence {
                 genesis: Hash([7; 32]),
                 platform,
             }),
-            fenced.declare(&Self::OldStore { reported: epoch }),
+            fenced.declare(&Self::OldStore {
+                epoch_reported_by_validators: epoch,
+            }),
             fenced.declare(&Self::Refused {
-                by: vec![(node(1), 7), (node(2), 7)],
+                accepted_registry_start_counters: vec![(node(1), 7), (node(2), 7)],
             }),
             fenced.declare(&Self::CutOff),
             fenced.declare(&Self::OldCopy {
-                epoch,
-                timeline: Some(epoch),
+                archive_epoch: epoch,
+                later_archive_timeline: Some(epoch),
                 platform,
             }),
             fenced.declare(&Self::Forked {
@@ -350,7 +360,7 @@ impl Fence {
     }
 }
 
-impl fmt::Display for Fence {
+impl fmt::Display for RegistryFenceReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::OrphanedData { nodes, platform } => write!(
@@ -361,13 +371,13 @@ impl fmt::Display for Fence {
                 join_labels(nodes, ", "),
                 platform.wipe_advice()
             ),
-            Self::OldCopy { epoch, timeline: None, platform } => write!(
+            Self::OldCopy { archive_epoch: epoch, later_archive_timeline: None, platform } => write!(
                 f,
                 "this site is an old copy: its archive has reached epoch {epoch}. Healing and archiving are off, and starting \
                  validators do not vote. Bring back the newer disks, or stop the site and {}",
                 platform.restore_advice()
             ),
-            Self::OldCopy { timeline: Some(timeline), platform, .. } => write!(
+            Self::OldCopy { later_archive_timeline: Some(timeline), platform, .. } => write!(
                 f,
                 "the archive has the later timeline {timeline}, so the chain was restored elsewhere. Healing and archiving are \
                  off, and starting validators do not vote. Stop this site; to bring it up to date, {}. If that timeline was a \
@@ -391,12 +401,12 @@ impl fmt::Display for Fence {
                  one, {}",
                 platform.wipe_advice()
             ),
-            Self::OldStore { reported } => write!(
+            Self::OldStore { epoch_reported_by_validators: reported } => write!(
                 f,
                 "validators report epoch {reported}, which this registry never signed: its store is older than the chain. \
                  Validator set changes are suspended; restore the newest backup of the store"
             ),
-            Self::Refused { by } => {
+            Self::Refused { accepted_registry_start_counters: by } => {
                 f.write_str("validators reject this registry: ")?;
                 for (index, (label, start)) in by.iter().enumerate() {
                     let comma = if index == 0 { "" } else { ", " };

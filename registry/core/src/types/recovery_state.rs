@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use axolotl_common::{
     Approval, Epoch, PublicKey,
-    recovery::{Ballot, RegistryStart, SignedStatement},
+    recovery::{Ballot, RegistryStart, SignedSealStatement},
 };
 use serde::{Deserialize, Serialize};
 
@@ -40,7 +40,8 @@ pub struct RecoveryIntent {
     #[serde(rename = "consent")]
     pub trusts_survivors: bool,
     /// Whether the operator accepts that final blocks may be lost.
-    pub forced: bool,
+    #[serde(rename = "forced")]
+    pub accepts_block_loss: bool,
     /// Whether this is a takeover. A draft that was staged for an earlier registry is then used
     /// unchanged.
     pub take_over: bool,
@@ -72,30 +73,35 @@ impl StoreProvenance {
 /// The recovery in progress and the ballots so far. This is one value in the store, and is always
 /// replaced as a whole.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BallotState {
+pub struct RecoveryBallotState {
     /// The recovery attempt in progress.
     pub intent: Option<RecoveryIntent>,
     /// The highest ballot of each registry start that is known to have opened one.
-    pub ballots: Vec<Ballot>,
+    #[serde(rename = "ballots")]
+    pub highest_per_registry_start: Vec<Ballot>,
     /// The epoch up to which validators may have sealed for an attempt that was then abandoned.
     /// They can vote again only once a higher epoch is in force.
     #[serde(rename = "heal_above")]
     pub abandoned_seal_epoch: Option<Epoch>,
     /// Approvals of a data loss by the holders of offline keys. They go into the recovery's record.
-    #[serde(default)]
-    pub approvals: Vec<Approval>,
+    #[serde(rename = "approvals", default)]
+    pub data_loss_approvals: Vec<Approval>,
     /// Where the store comes from.
     #[serde(default)]
     pub provenance: StoreProvenance,
     /// Whether the store counts as restored because it was found to have lost writes.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub lost_writes: bool,
+    #[serde(
+        rename = "lost_writes",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub store_rollback_detected: bool,
 }
 
-impl BallotState {
+impl RecoveryBallotState {
     /// Returns the newest ballot.
     pub fn newest(&self) -> Option<Ballot> {
-        self.ballots.iter().max().copied()
+        self.highest_per_registry_start.iter().max().copied()
     }
 
     /// Returns whether `ballot` was opened with this store, or was learned in a takeover.
@@ -107,12 +113,12 @@ impl BallotState {
     /// Records a ballot, unless a higher one of the same registry start is known.
     pub fn record_ballot(&mut self, ballot: Ballot) {
         let of_same_start = self
-            .ballots
+            .highest_per_registry_start
             .iter_mut()
             .find(|known| known.start == ballot.start);
         match of_same_start {
             Some(known) => *known = (*known).max(ballot),
-            None => self.ballots.push(ballot),
+            None => self.highest_per_registry_start.push(ballot),
         }
     }
 
@@ -128,7 +134,7 @@ impl BallotState {
     }
 
     fn highest_ballot_of(&self, start: RegistryStart) -> Option<&Ballot> {
-        self.ballots
+        self.highest_per_registry_start
             .iter()
             .filter(|ballot| ballot.start == start)
             .max()
@@ -153,7 +159,9 @@ impl BallotState {
         } else {
             self.clone()
         };
-        state.ballots.retain(|ballot| ballot.start != start);
+        state
+            .highest_per_registry_start
+            .retain(|ballot| ballot.start != start);
         state
     }
 
@@ -161,7 +169,7 @@ impl BallotState {
     pub fn without_intent(&self) -> Self {
         Self {
             intent: None,
-            approvals: Vec::new(),
+            data_loss_approvals: Vec::new(),
             ..self.clone()
         }
     }
@@ -171,9 +179,9 @@ impl BallotState {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DurableRecoveryState {
     /// All registry starts on this store, oldest first. The last one is this process.
-    pub starts: Vec<RegistryStart>,
+    pub registry_starts: Vec<RegistryStart>,
     /// The recovery in progress and the ballots so far.
-    pub ballot_state: BallotState,
+    pub ballot_state: RecoveryBallotState,
     /// The last statement of each sealed validator. It stays usable even if its author is lost.
-    pub statements: BTreeMap<PublicKey, SignedStatement>,
+    pub seal_statements: BTreeMap<PublicKey, SignedSealStatement>,
 }

@@ -9,7 +9,10 @@ use axolotl_common::{
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
-use super::{owner_refusal::OwnerRefusal, reason::Fence, rights::MAX_TOKENS, text::join_labels};
+use super::{
+    owner_refusal::OwnershipCallRefusal, reason::RegistryFenceReason, rights::MAX_TOKENS,
+    text::join_labels,
+};
 use crate::{MAX_NODES_KNOWN, features::maintenance::types::MaintenanceRefusal};
 
 /// Why a call of a node or of an operator is refused.
@@ -67,46 +70,57 @@ pub enum CallRefusal {
     #[error("unknown key; register first")]
     UnknownKey,
     /// The call is made in another node's name.
-    #[error("the signing key may not act for {claimed}{}", known_as_text(.known_as))]
+    #[error("the signing key may not act for {claimed_label}{}", known_as_text(.signer_label))]
     NotYours {
         /// The label in the call.
-        claimed: NodeId,
+        #[serde(rename = "claimed")]
+        claimed_label: NodeId,
         /// The label of the key that signed the call, if it has one.
-        known_as: Option<NodeId>,
+        #[serde(rename = "known_as")]
+        signer_label: Option<NodeId>,
     },
     /// The call is a replay, or a newer call has already arrived.
-    #[error("{what} {got} is not above the previous one, {last}")]
+    #[error(
+        "{counter_name} {received_counter} is not above the previous one, {last_accepted_counter}"
+    )]
     Replay {
         /// Name of the counter that must grow from call to call.
-        what: &'static str,
+        #[serde(rename = "what")]
+        counter_name: &'static str,
         /// Value in the call.
-        got: u64,
+        #[serde(rename = "got")]
+        received_counter: u64,
         /// Value in the last accepted call.
-        last: u64,
+        #[serde(rename = "last")]
+        last_accepted_counter: u64,
     },
     /// The call has another incarnation than the one with which the node registered.
     #[error(
-        "incarnation {got} is not the registered one, {known}; a lower one means that the data directory was rolled back, a \
+        "incarnation {received_incarnation} is not the registered one, {registered_incarnation}; a lower one means that the data directory was rolled back, a \
          higher one must register first"
     )]
     Incarnation {
         /// Value in the call.
-        got: u64,
+        #[serde(rename = "got")]
+        received_incarnation: u64,
         /// Value on record.
-        known: u64,
+        #[serde(rename = "known")]
+        registered_incarnation: u64,
     },
     /// Another process has registered this key with the same or a higher incarnation.
     #[error(
-        "{label} is or was running as another process, at start {known} of its data directory; this one is at start {got}, so \
+        "{label} is or was running as another process, at start {registered_incarnation} of its data directory; this one is at start {received_incarnation}, so \
          its directory was rolled back or is a copy: if both exist, stop the copy and never start it again"
     )]
     OtherStart {
         /// The key's label.
         label: NodeId,
         /// Value in the call.
-        got: u64,
+        #[serde(rename = "got")]
+        received_incarnation: u64,
         /// Value on record.
-        known: u64,
+        #[serde(rename = "known")]
+        registered_incarnation: u64,
     },
     /// The key is registered with another data directory.
     #[error("this key belongs to another volume; a new data directory needs a new key")]
@@ -141,12 +155,16 @@ pub enum CallRefusal {
         genesis: Hash,
     },
     /// The node follows another chain.
-    #[error("genesis {got} is not {known}, the genesis of this registry's chain")]
+    #[error(
+        "genesis {reported_genesis_hash} is not {own_genesis_hash}, the genesis of this registry's chain"
+    )]
     OtherChain {
         /// Genesis hash that the node reported.
-        got: Hash,
+        #[serde(rename = "got")]
+        reported_genesis_hash: Hash,
         /// Genesis hash of this chain.
-        known: Hash,
+        #[serde(rename = "known")]
+        own_genesis_hash: Hash,
     },
     /// The limit on registered nodes is reached.
     #[error(
@@ -155,14 +173,19 @@ pub enum CallRefusal {
     )]
     Full,
     /// The requested number of validators is out of range.
-    #[error("target_nodes {target} is outside of MIN_NODES {min} to MAX_NODES {max}")]
+    #[error(
+        "target_nodes {requested_validators} is outside of MIN_NODES {min_validators} to MAX_NODES {max_validators}"
+    )]
     Limits {
         /// Number in the request.
-        target: usize,
+        #[serde(rename = "target")]
+        requested_validators: usize,
         /// Lower bound.
-        min: usize,
+        #[serde(rename = "min")]
+        min_validators: usize,
         /// Upper bound.
-        max: usize,
+        #[serde(rename = "max")]
+        max_validators: usize,
     },
     /// The requested number of observers is out of range.
     #[error("target_observers {target} is outside of MIN_OBSERVERS {min} to MAX_OBSERVERS {max}")]
@@ -237,20 +260,22 @@ pub enum CallRefusal {
         node: NodeId,
     },
     /// The node may not leave: no quorum would remain, or the change could not be finalised.
-    #[error("{label} may not leave: {lack}")]
+    #[error("{label} may not leave: {shortfall}")]
     Quorum {
         /// Label of the node.
         label: NodeId,
         /// Which quorum is lacking, with the numbers.
-        lack: crate::types::plan::QuorumShortfall,
+        #[serde(rename = "lack")]
+        shortfall: crate::types::plan::QuorumShortfall,
     },
     /// Restarting a validator would stop the chain.
     #[error(
-        "restarting a validator would halt the chain: {lack}; add a validator temporarily, or accept the downtime with --allow-stop"
+        "restarting a validator would halt the chain: {quorum_shortfall}; add a validator temporarily, or accept the downtime with --allow-stop"
     )]
     UpgradeStopsChain {
         /// How many validators would vote during the restart, and how many must.
-        lack: crate::types::plan::QuorumShortfall,
+        #[serde(rename = "lack")]
+        quorum_shortfall: crate::types::plan::QuorumShortfall,
     },
     /// This registry manages no node.
     #[error("this registry manages no node that could be upgraded")]
@@ -274,20 +299,22 @@ pub enum CallRefusal {
     NoUpgrade,
     /// A node cannot be rolled back, because the earlier release cannot read its data any more.
     #[error(
-        "the data of {node} now has format {found}, and the previous release supports up to {known}: it cannot be rolled back; \
+        "the data of {node} now has format {current_data_format}, and the previous release supports up to {newest_rollback_data_format}: it cannot be rolled back; \
          upgrade to a newer release instead"
     )]
     NoWayBack {
         /// Label of the node.
         node: NodeId,
         /// Format of its data.
-        found: u32,
+        #[serde(rename = "found")]
+        current_data_format: u32,
         /// Newest format that the earlier release knows.
-        known: u32,
+        #[serde(rename = "known")]
+        newest_rollback_data_format: u32,
     },
     /// A rollback is impossible: the chain has activated a fork that the earlier release lacks.
     #[error(
-        "the chain has activated {fork}, and the previous release supports forks up to {known}: rollback is not possible; \
+        "the chain has activated {fork}, and the previous release supports forks up to {previous_release_newest_fork}: rollback is not possible; \
          cancel the activation if its height has not been reached (`axolotl registry forks --cancel`), or upgrade to a newer \
          release"
     )]
@@ -297,24 +324,29 @@ pub enum CallRefusal {
         /// The fork.
         fork: Fork,
         /// Newest fork that the earlier release knows.
-        known: Fork,
+        #[serde(rename = "known")]
+        previous_release_newest_fork: Fork,
     },
     /// Validators run a release that does not know the fork.
     #[error(
         "{} would stop before {fork}, which their release does not support; upgrade them first",
-        join_labels(.nodes, ", ")
+        join_labels(.validators_lacking_support, ", ")
     )]
     ForkUnknown {
         /// The fork.
         fork: Fork,
         /// The validators.
-        nodes: Vec<NodeId>,
+        #[serde(rename = "nodes")]
+        validators_lacking_support: Vec<NodeId>,
     },
     /// The fork would begin before a block can announce it.
-    #[error("height {height} is too soon; the earliest possible activation height is {earliest}")]
+    #[error(
+        "height {requested_height} is too soon; the earliest possible activation height is {earliest}"
+    )]
     ForkTooSoon {
         /// Height in the request.
-        height: Height,
+        #[serde(rename = "height")]
+        requested_height: Height,
         /// Lowest possible height.
         earliest: Height,
     },
@@ -336,19 +368,21 @@ pub enum CallRefusal {
     /// Validators run a release that does not know parameter records.
     #[error(
         "{} would stop at a parameter change, which their release does not support; upgrade them first",
-        join_labels(.nodes, ", ")
+        join_labels(.validators_lacking_support, ", ")
     )]
     ParamsUnknown {
         /// The validators.
-        nodes: Vec<NodeId>,
+        #[serde(rename = "nodes")]
+        validators_lacking_support: Vec<NodeId>,
     },
     /// The parameters would apply before a block can announce them.
     #[error(
-        "height {height} is too soon; name {earliest} or later, or no height for the earliest possible one"
+        "height {requested_height} is too soon; name {earliest} or later, or no height for the earliest possible one"
     )]
     ParamsTooSoon {
         /// Height in the request.
-        height: Height,
+        #[serde(rename = "height")]
+        requested_height: Height,
         /// Lowest height that can be named.
         earliest: Height,
     },
@@ -362,7 +396,7 @@ pub enum CallRefusal {
     #[error("{why}")]
     Owners {
         /// Cause.
-        why: OwnerRefusal,
+        why: OwnershipCallRefusal,
     },
     /// Another proposal is still open.
     #[error(
@@ -400,7 +434,7 @@ pub enum CallRefusal {
     #[error("no node can be started: {why}")]
     StartFenced {
         /// The reason.
-        why: Fence,
+        why: RegistryFenceReason,
     },
     /// An operator's decision about a recovery is refused. The reason provides the code.
     #[error(transparent)]
@@ -431,10 +465,11 @@ pub enum RequestFieldFault {
         other: &'static str,
     },
     /// The field has too many bytes.
-    #[error("at most {max} bytes")]
+    #[error("at most {max_bytes} bytes")]
     TooLong {
         /// Most bytes.
-        max: usize,
+        #[serde(rename = "max")]
+        max_bytes: usize,
     },
     /// The field is nested too deeply.
     #[error("nested at most {max} levels deep")]
@@ -481,10 +516,11 @@ pub enum RequestFieldFault {
     #[error("expected http://host:port or https://host:port")]
     Url,
     /// The text is too long, or has characters that are not allowed.
-    #[error("at most {max} plain characters")]
+    #[error("at most {max_characters} plain characters")]
     Characters {
         /// Most characters.
-        max: usize,
+        #[serde(rename = "max")]
+        max_characters: usize,
     },
     /// The number of registry starts or recovery attempts is implausibly high.
     #[error("exceeds any plausible number of registry starts or attempts")]
@@ -581,11 +617,12 @@ pub enum RecoveryRefusal {
     NoChain,
     /// The request names another epoch than the one in force.
     #[error(
-        "epoch {in_force} is in force, not {named}; GET /status shows which epoch has lost its quorum"
+        "epoch {in_force} is in force, not {requested_epoch}; GET /status shows which epoch has lost its quorum"
     )]
     Epoch {
         /// Epoch in the request.
-        named: Epoch,
+        #[serde(rename = "named")]
+        requested_epoch: Epoch,
         /// Epoch in force.
         in_force: Epoch,
     },
@@ -597,19 +634,21 @@ pub enum RecoveryRefusal {
     },
     /// The chain is not lost: a quorum is alive and unsealed.
     #[error(
-        "{alive} of {n} validators are alive and unsealed (quorum {quorum}): the chain needs no recovery"
+        "{live_unsealed_validators} of {validator_count} validators are alive and unsealed (quorum {quorum}): the chain needs no recovery"
     )]
     QuorumLives {
         /// Validators that are alive and unsealed.
-        alive: usize,
+        #[serde(rename = "alive")]
+        live_unsealed_validators: usize,
         /// Size of the validator set.
-        n: usize,
+        #[serde(rename = "n")]
+        validator_count: usize,
         /// Quorum of the epoch.
         quorum: usize,
     },
     /// No decision is needed: there are enough survivors for an automatic recovery without loss.
     #[error(
-        "{survivors} of {n} validators are reachable and {needed} are required: recovery runs automatically, without data loss"
+        "{survivors} of {validator_count} validators are reachable and {required_survivors} are required: recovery runs automatically, without data loss"
     )]
     #[serde(rename = "condition_holds")]
     #[strum(serialize = "condition_holds")]
@@ -617,66 +656,74 @@ pub enum RecoveryRefusal {
         /// Validators that can be reached.
         survivors: usize,
         /// Size of the validator set.
-        n: usize,
+        #[serde(rename = "n")]
+        validator_count: usize,
         /// Survivors needed.
-        needed: usize,
+        #[serde(rename = "needed")]
+        required_survivors: usize,
     },
     /// The genesis names offline keys, and too few of their holders accepted the loss.
-    #[error("{}", missing_approvals(*.epoch, *.timeline))]
+    #[error("{}", missing_approvals(*.epoch_in_force, *.timeline_to_disown))]
     NotApproved {
         /// The epoch in force.
-        epoch: Epoch,
+        #[serde(rename = "epoch")]
+        epoch_in_force: Epoch,
         /// The timeline to disown; absent for a forced recovery.
-        #[serde(skip_serializing_if = "Option::is_none")]
-        timeline: Option<Epoch>,
+        #[serde(rename = "timeline", skip_serializing_if = "Option::is_none")]
+        timeline_to_disown: Option<Epoch>,
     },
     /// The timeline to disown is not the one that is ahead of this chain.
     #[error(
-        "no archive ends on a timeline {timeline} that is ahead of this chain; the warning `old_copy` in `axolotl status` names the one to disown"
+        "no archive ends on a timeline {requested_timeline} that is ahead of this chain; the warning `old_copy` in `axolotl status` names the one to disown"
     )]
     NoLaterTimeline {
         /// The timeline in the request.
-        timeline: Epoch,
+        #[serde(rename = "timeline")]
+        requested_timeline: Epoch,
     },
     /// No validator is left to continue with.
     #[error(
-        "none of the {n} validators is reachable: recovery needs at least one survivor; without their data, continue from a snapshot"
+        "none of the {validator_count} validators is reachable: recovery needs at least one survivor; without their data, continue from a snapshot"
     )]
     NobodyReached {
         /// Size of the validator set.
-        n: usize,
+        #[serde(rename = "n")]
+        validator_count: usize,
     },
     /// No takeover is needed, because the validators do not refuse this registry.
     #[error("this registry is not fenced: there is nothing to take over")]
     NotRefused,
     /// Too few validators have answered for a takeover.
     #[error(
-        "a takeover requires responses from {needed} of {n} validators, to overlap with every earlier recovery, and has \
-         {have}; bring more of them back, or accept data loss"
+        "a takeover requires responses from {needed} of {validator_count} validators, to overlap with every earlier recovery, and has \
+         {answering_validators}; bring more of them back, or accept data loss"
     )]
     TooFewAnswer {
         /// Validators that have answered.
-        have: usize,
+        #[serde(rename = "have")]
+        answering_validators: usize,
         /// Size of the validator set.
-        n: usize,
+        #[serde(rename = "n")]
+        validator_count: usize,
         /// Answers needed.
         needed: usize,
     },
     /// The genesis names offline keys, and their holders have not appointed this registry.
     #[error(
         "this chain has offline keys, so a takeover needs an appointment: their holders run `axolotl authority appoint KEY \
-         --generation {generation}` for this registry's key; save the result as appointment.json in DATA_DIR and restart the \
+         --generation {min_authority_generation}` for this registry's key; save the result as appointment.json in DATA_DIR and restart the \
          registry"
     )]
     NotAppointed {
         /// The lowest generation that suffices.
-        generation: u64,
+        #[serde(rename = "generation")]
+        min_authority_generation: u64,
     },
     /// The registry must not act now. The fence provides the code.
     #[error("{0}")]
     #[serde(untagged)]
     #[strum(transparent)]
-    Fenced(Fence),
+    Fenced(RegistryFenceReason),
 }
 
 /// Returns the message of [`RecoveryRefusal::NotApproved`]. It gives the command for the narrowest

@@ -16,7 +16,8 @@ pub enum HaltRemedy {
         /// The zones.
         zones: Vec<Zone>,
         /// Whether switching on any one of the zones restores the quorum.
-        any: bool,
+        #[serde(rename = "any")]
+        any_one_zone_suffices: bool,
     },
     /// Validators do not respond.
     RestartNodes {
@@ -32,7 +33,7 @@ pub enum HaltRemedy {
     FreeSpace {
         /// The zone of each such validator, or its label if it has no zone.
         #[serde(rename = "places")]
-        locations: Vec<String>,
+        zones_or_node_labels: Vec<String>,
     },
     /// Validators report that they are hung.
     CheckDisks {
@@ -78,7 +79,7 @@ impl HaltRemedy {
         }
 
         Self::SwitchOn {
-            any: seats_by_down_zone.values().all(|seats| *seats >= missing),
+            any_one_zone_suffices: seats_by_down_zone.values().all(|seats| *seats >= missing),
             zones: seats_by_down_zone.into_keys().collect(),
         }
     }
@@ -96,7 +97,10 @@ fn join_with_and(names: &[impl ToString]) -> String {
 impl fmt::Display for HaltRemedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::SwitchOn { zones, any } => {
+            Self::SwitchOn {
+                zones,
+                any_one_zone_suffices: any,
+            } => {
                 let (verb, pronoun) = if zones.len() == 1 {
                     ("is", "it")
                 } else if *any {
@@ -122,7 +126,9 @@ impl fmt::Display for HaltRemedy {
                 join_with_and(nodes),
                 super::text::join_labels(nodes, " ")
             ),
-            Self::FreeSpace { locations } => write!(
+            Self::FreeSpace {
+                zones_or_node_labels: locations,
+            } => write!(
                 f,
                 "the disk of {} is full; free some space or enlarge it, and keep the nodes' data",
                 join_with_and(locations)

@@ -10,7 +10,7 @@ pub struct EtcdMember {
     /// The member's name in etcd, or its URL if it has never started.
     pub name: String,
     /// The URL at which the other members reach this one.
-    pub url: String,
+    pub peer_url: String,
     /// Whether the member counts towards etcd's quorum, which a learner does not.
     pub is_voter: bool,
     /// The result of the last probe.

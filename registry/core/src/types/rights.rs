@@ -34,7 +34,7 @@ pub enum SeatApproval {
 
 /// The rights that a node gets from the token with which it registers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TokenGrant {
+pub enum AdmissionTokenRights {
     /// The node may connect and follow the chain.
     Connect,
     /// The node may also become a validator.

@@ -17,12 +17,12 @@ const RECENT_REPORT_SLACK: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug)]
 pub struct ClusterRules {
     /// Lowest number of validators that an operator may scale to.
-    pub min_nodes: usize,
+    pub min_validators: usize,
     /// Highest number of validators that an operator may scale to.
-    pub max_nodes: usize,
+    pub max_validators: usize,
     /// Desired number of validators, unless an operator has requested another.
-    pub target_nodes: usize,
-    /// Number of synced nodes that are kept to replace validators, in addition to `max_nodes`.
+    pub default_target_validators: usize,
+    /// Number of synced nodes that are kept to replace validators, in addition to `max_validators`.
     pub spare_nodes: usize,
     /// Number of nodes that must register before the genesis is formed.
     pub genesis_nodes: usize,
@@ -32,16 +32,16 @@ pub struct ClusterRules {
     /// starts any itself. Zero where the registry starts them all.
     pub genesis_timeout: Duration,
     /// Whether a recovery assumes that the survivors of a lost quorum may lie.
-    pub recovery_trust: FaultModel,
+    pub survivor_fault_model: FaultModel,
     /// Whether unknown keys may register without the join token.
     pub open_registration: bool,
     /// Whether other machines can reach the API over plain HTTP, although no operator has confirmed
     /// that this is intended.
     pub exposes_plain_http: bool,
     /// How the genesis template in the settings differs from the stored genesis, if it does.
-    pub template_differences: Option<String>,
+    pub genesis_template_differences: Option<String>,
     /// Keys that may become validators although the registry does not run their nodes.
-    pub approved_keys: BTreeSet<PublicKey>,
+    pub approved_validator_keys: BTreeSet<PublicKey>,
     /// How long the data of a replaced validator is kept.
     pub replaced_data_ttl: Duration,
     /// When a backup is overdue.
@@ -51,17 +51,17 @@ pub struct ClusterRules {
     /// Bytes that the data of one node may take. The registry warns before they are used up.
     pub node_disk_bytes: Option<u64>,
     /// Whether the runtime keeps the data of all its nodes on one disk.
-    pub shares_disk: bool,
+    pub nodes_share_disk: bool,
     /// The period over which the growth of a disk is measured, to forecast when it is full.
     pub disk_forecast_window: Duration,
     /// Number of nodes that keep every block once others prune to a size budget. `None` means as
     /// many as a quorum.
-    pub full_copies: Option<usize>,
+    pub full_history_nodes: Option<usize>,
     /// Zones in which the runtime can start nodes. Empty if the runtime has no choice.
     pub zones: BTreeSet<Zone>,
     /// Whether a lease decides which of several running registries may act: see
     /// [`LeaseInputs::hold`](crate::LeaseInputs::hold).
-    pub takes_lease: bool,
+    pub uses_leadership_lease: bool,
     /// How the nodes are deployed.
     pub platform: Platform,
 }
@@ -71,27 +71,27 @@ impl ClusterRules {
     /// and simulations start from these.
     pub fn for_validators(n: usize) -> Self {
         Self {
-            min_nodes: 1,
-            max_nodes: 10,
-            target_nodes: n,
+            min_validators: 1,
+            max_validators: 10,
+            default_target_validators: n,
             spare_nodes: 0,
             genesis_nodes: n,
             timings: Timings::PRODUCTION,
             genesis_timeout: Duration::ZERO,
-            recovery_trust: FaultModel::Crash,
+            survivor_fault_model: FaultModel::Crash,
             open_registration: false,
             exposes_plain_http: false,
-            template_differences: None,
-            approved_keys: BTreeSet::new(),
+            genesis_template_differences: None,
+            approved_validator_keys: BTreeSet::new(),
             replaced_data_ttl: Duration::from_secs(3_600),
             backups: BackupRules::DEFAULT,
             observers: ObserverRules::default(),
             node_disk_bytes: None,
-            shares_disk: false,
+            nodes_share_disk: false,
             disk_forecast_window: Duration::from_secs(6 * 3_600),
-            full_copies: None,
+            full_history_nodes: None,
             zones: BTreeSet::new(),
-            takes_lease: false,
+            uses_leadership_lease: false,
             platform: Platform::Processes,
         }
     }
@@ -99,7 +99,7 @@ impl ClusterRules {
     /// Returns how many nodes may be alive. Observers do not count, and a replacement for a
     /// validator may exceed the limit by one.
     pub fn max_live_nodes(&self) -> usize {
-        self.max_nodes + self.spare_nodes
+        self.max_validators + self.spare_nodes
     }
 
     /// Returns whether a report is at most one heartbeat interval old, with some slack.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use axolotl_common::{
     CommitCertificate, Epoch, Hash, NodeId, PublicKey, SignedRecord,
     genesis::{GenesisDocument, GenesisError},
-    recovery::{Ballot, RegistryStart, SignedStatement, StartId},
+    recovery::{Ballot, RegistryStart, SignedSealStatement, StartId},
     tokens::TokenId,
 };
 use serde::{Deserialize, Serialize};
@@ -16,9 +16,9 @@ use serde_json::Value;
 
 use super::{
     endorsements::Endorsements,
-    instance::ManagedRecord,
-    node::{Equivocation, LostVotesSwap, NodeRecord},
-    recovery_state::{BallotState, DurableRecoveryState},
+    instance::StoredManagedNode,
+    node::{Equivocation, NodeRecord, UndeliveredVotesSwap},
+    recovery_state::{DurableRecoveryState, RecoveryBallotState},
     rights::ValidatorToken,
 };
 use crate::{
@@ -59,15 +59,17 @@ impl StoredGenesis {
 
 /// The desired number of validators as an operator set it, and the setting that it overrides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredTarget {
+pub struct StoredValidatorTarget {
     /// Number that the operator requested.
-    pub target: usize,
+    #[serde(rename = "target")]
+    pub requested_validators: usize,
     /// The configured number at the time of the request. If the configuration changes later, the
     /// new value takes precedence over the request.
-    pub setting: usize,
+    #[serde(rename = "setting")]
+    pub configured_validators_at_request: usize,
 }
 
-impl StoredTarget {
+impl StoredValidatorTarget {
     /// A placeholder for `setting` in a store that a restore has built. It stands for whatever is
     /// configured when the registry next starts. No real setting is 0.
     pub const NEXT_SETTING: usize = 0;
@@ -75,7 +77,7 @@ impl StoredTarget {
 
 /// The epoch in force, and that of a signed record which is not yet included in a block.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredEpoch {
+pub struct StoredEpochState {
     /// The newest epoch that nodes reported to be in force.
     pub in_force: Epoch,
     /// The epoch of a signed record that no block carries yet.
@@ -87,7 +89,8 @@ pub struct StoredEpoch {
 pub struct HighestCertificate {
     /// The block's timeline: the last epoch that started with an accepted data loss before the
     /// block, or 0 if there is none.
-    pub timeline: Epoch,
+    #[serde(rename = "timeline")]
+    pub timeline_first_epoch: Epoch,
     /// The proof that the block is final.
     pub certificate: CommitCertificate,
 }
@@ -98,12 +101,13 @@ pub struct EpochEnd {
     /// The certificate.
     pub certificate: CommitCertificate,
     /// Whether nodes have confirmed that the epoch has no later block.
-    pub is_last: bool,
+    #[serde(rename = "is_last")]
+    pub is_confirmed_last_block: bool,
 }
 
 /// One start of a registry on this store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StartRecord {
+pub struct StoredRegistryStart {
     /// Grows by one with each start.
     pub counter: u64,
     /// A random ID, which distinguishes starts with the same counter on two copies of a store.
@@ -113,11 +117,11 @@ pub struct StartRecord {
     pub at_ms: u64,
 }
 
-impl StartRecord {
+impl StoredRegistryStart {
     /// Returns the start in the form that nodes receive.
     pub fn start(&self) -> RegistryStart {
         RegistryStart {
-            counter: self.counter,
+            start_number: self.counter,
             id: self.id,
         }
     }
@@ -127,7 +131,7 @@ impl StartRecord {
 #[derive(Clone, Debug, PartialEq)]
 pub enum StoreWrite {
     /// Adds a start of this registry.
-    Start(StartRecord),
+    Start(StoredRegistryStart),
     /// Sets the authority's public key. It can be written only once.
     Authority(PublicKey),
     /// Sets the genesis. It can be written only once.
@@ -139,11 +143,11 @@ pub enum StoreWrite {
     /// Adds or replaces the records of registered nodes.
     Nodes(Vec<NodeRecord>),
     /// Adds or replaces the records of managed nodes.
-    ManagedNodes(Vec<ManagedRecord>),
+    ManagedNodes(Vec<StoredManagedNode>),
     /// Removes the record of a managed node, and that of the registered node which it ran.
     ForgetNode {
         /// Label of the managed node.
-        managed: NodeId,
+        managed_node_label: NodeId,
         /// Label of the registered node.
         node: Option<NodeId>,
     },
@@ -154,7 +158,7 @@ pub enum StoreWrite {
     /// Adds the evidence that a validator has equivocated.
     Equivocation(Box<Equivocation>),
     /// Sets the last replacement of a running validator whose votes were lost.
-    LostVotesSwap(LostVotesSwap),
+    LostVotesSwap(UndeliveredVotesSwap),
     /// Sets the highest number ever assigned to a node.
     HighestNumber(u64),
     /// Replaces the join token, with which any node may connect.
@@ -164,7 +168,7 @@ pub enum StoreWrite {
     /// Removes a validator token.
     RevokeToken(TokenId),
     /// Sets the number of validators that an operator has requested.
-    ValidatorTarget(StoredTarget),
+    ValidatorTarget(StoredValidatorTarget),
     /// Sets the number of observers that an operator has requested.
     Observers(usize),
     /// Sets the blocks that are known to be lost.
@@ -186,13 +190,13 @@ pub enum StoreWrite {
     /// Sets or clears the reservation of a zone for maintenance.
     Maintenance(Option<Reservation>),
     /// Sets the epoch in force and the pending epoch.
-    Epoch(StoredEpoch),
+    Epoch(StoredEpochState),
     /// Adds a signed record. Each epoch number can be written only once.
     Record {
         /// The record.
         signed: Box<SignedRecord>,
         /// The resulting state of the epochs.
-        epoch: StoredEpoch,
+        epoch: StoredEpochState,
     },
     /// Adds a record that the validators follow and this store lacked. If the store has another
     /// record with the same number, that one is replaced and void for good.
@@ -200,7 +204,7 @@ pub enum StoreWrite {
         /// The record.
         signed: Box<SignedRecord>,
         /// The resulting state of the epochs.
-        epoch: StoredEpoch,
+        epoch: StoredEpochState,
     },
     /// Adds a recovery record or a forced record, and closes the recovery. Nothing is written
     /// unless the epoch number is new, and the ballot is the newest in the store.
@@ -210,27 +214,27 @@ pub enum StoreWrite {
         /// The record.
         signed: Box<SignedRecord>,
         /// The resulting state of the epochs.
-        epoch: StoredEpoch,
+        epoch: StoredEpochState,
     },
     /// Replaces a stored record by the same one with more signatures: approvals, or the authority's
     /// signature from an external signer.
     Signature(Box<SignedRecord>),
     /// Replaces the recovery in progress and the ballots.
-    BallotState(BallotState),
+    BallotState(RecoveryBallotState),
     /// Adds the newest statement of a sealed validator, which replaces its previous one.
-    Statement(Box<SignedStatement>),
+    Statement(Box<SignedSealStatement>),
     /// Records a takeover from another registry.
     TakeOver {
         /// The starts to add: those that this process continues from, and its own new one.
-        starts: Vec<StartRecord>,
+        new_registry_starts: Vec<StoredRegistryStart>,
         /// The recovery in progress and the ballots after the takeover.
-        ballot_state: BallotState,
+        ballot_state: RecoveryBallotState,
     },
 }
 
 /// Why a store refuses a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum WriteRefusal {
+pub enum StoreWriteRefusal {
     /// The write would replace a value that can be written only once.
     #[error("`{0}` is write-once and already exists")]
     WrittenOnce(&'static str),
@@ -246,39 +250,39 @@ pub struct StoreContents {
     /// The authority's public key, as of the first start.
     pub authority: Option<PublicKey>,
     /// Every registry start on this store, and those of the registries that it took over from.
-    pub starts: BTreeMap<RegistryStart, StartRecord>,
+    pub registry_starts: BTreeMap<RegistryStart, StoredRegistryStart>,
     /// Registered nodes.
     pub nodes: BTreeMap<NodeId, NodeRecord>,
     /// Nodes that the registry starts and stops.
-    pub managed: BTreeMap<NodeId, ManagedRecord>,
+    pub managed: BTreeMap<NodeId, StoredManagedNode>,
     /// The genesis, once formed.
     pub genesis: Option<StoredGenesis>,
     /// Hash of a genesis that a node has reported although this store has none.
-    pub foreign_genesis: Option<Hash>,
+    pub foreign_genesis_hash: Option<Hash>,
     /// Signed epoch records after the genesis.
-    pub records: BTreeMap<Epoch, SignedRecord>,
+    pub epoch_records: BTreeMap<Epoch, SignedRecord>,
     /// The epoch in force and the pending epoch.
-    pub epoch: StoredEpoch,
+    pub epoch: StoredEpochState,
     /// The desired number of validators, if an operator set it.
-    pub validator_target: Option<StoredTarget>,
+    pub validator_target: Option<StoredValidatorTarget>,
     /// The highest number ever assigned to a node. It is 0 as long as no node has been removed.
-    pub highest_number: u64,
+    pub highest_node_number: u64,
     /// Whether the managed nodes were shut down, or are starting together and do not all run yet.
     pub is_shut_down: bool,
     /// The recovery in progress and the ballots so far.
-    pub ballot_state: BallotState,
+    pub ballot_state: RecoveryBallotState,
     /// The last statement of each sealed validator.
-    pub statements: BTreeMap<PublicKey, SignedStatement>,
+    pub seal_statements: BTreeMap<PublicKey, SignedSealStatement>,
     /// The token with which any node may connect.
     pub join_token: Option<TokenId>,
     /// The tokens that each admit one validator.
-    pub tokens: BTreeMap<TokenId, ValidatorToken>,
+    pub validator_tokens: BTreeMap<TokenId, ValidatorToken>,
     /// The removed nodes whose data is still on disk.
-    pub retained_data: BTreeMap<NodeId, KeptData>,
+    pub removed_nodes_kept_data: BTreeMap<NodeId, KeptData>,
     /// The evidence against validators that have equivocated.
     pub equivocations: BTreeMap<PublicKey, Equivocation>,
     /// The last replacement of a running validator whose votes were lost.
-    pub last_swap: Option<LostVotesSwap>,
+    pub last_undelivered_votes_swap: Option<UndeliveredVotesSwap>,
     /// The number of observers that an operator has requested.
     pub requested_observers: usize,
     /// The blocks that are known to be lost.
@@ -295,7 +299,7 @@ pub struct StoreContents {
     /// The current or last upgrade.
     pub upgrade: Option<Upgrade>,
     /// The reservation of a zone for maintenance.
-    pub maintenance: Option<Reservation>,
+    pub zone_maintenance: Option<Reservation>,
     /// The certificate of the highest block that is known to be final.
     pub highest_certificate: Option<HighestCertificate>,
     /// The highest known certificate of each epoch that has ended.
@@ -305,10 +309,14 @@ pub struct StoreContents {
 impl StoreContents {
     /// Returns the record for the next start. Its counter is one above the highest, and its time is
     /// after that of all earlier starts, even if the clock was set back.
-    pub fn next_start(&self, id: StartId, at_ms: u64) -> StartRecord {
-        let highest_counter = self.starts.keys().map(|start| start.counter).max();
-        let latest_ms = self.starts.values().map(|start| start.at_ms).max();
-        StartRecord {
+    pub fn next_start(&self, id: StartId, at_ms: u64) -> StoredRegistryStart {
+        let highest_counter = self
+            .registry_starts
+            .keys()
+            .map(|start| start.start_number)
+            .max();
+        let latest_ms = self.registry_starts.values().map(|start| start.at_ms).max();
+        StoredRegistryStart {
             counter: highest_counter.unwrap_or_default() + 1,
             id,
             at_ms: at_ms.max(latest_ms.unwrap_or_default() + 1),
@@ -318,9 +326,9 @@ impl StoreContents {
     /// Returns the part of the store that recoveries depend on.
     pub fn recovery(&self) -> DurableRecoveryState {
         DurableRecoveryState {
-            starts: self.starts.keys().copied().collect(),
+            registry_starts: self.registry_starts.keys().copied().collect(),
             ballot_state: self.ballot_state.clone(),
-            statements: self.statements.clone(),
+            seal_statements: self.seal_statements.clone(),
         }
     }
 
@@ -328,17 +336,17 @@ impl StoreContents {
     ///
     /// # Errors
     /// If the write is refused, in which case nothing has changed.
-    pub fn write(&mut self, write: &StoreWrite) -> Result<(), WriteRefusal> {
+    pub fn write(&mut self, write: &StoreWrite) -> Result<(), StoreWriteRefusal> {
         match write {
             // The registry and its chain.
             StoreWrite::Start(start) => {
-                self.starts.insert(start.start(), start.clone());
+                self.registry_starts.insert(start.start(), start.clone());
             }
             StoreWrite::Authority(key) => put_once("authority", &mut self.authority, *key)?,
             StoreWrite::Genesis(genesis) => {
                 put_once("genesis", &mut self.genesis, (**genesis).clone())?;
             }
-            StoreWrite::ForeignGenesis(hash) => self.foreign_genesis = Some(*hash),
+            StoreWrite::ForeignGenesis(hash) => self.foreign_genesis_hash = Some(*hash),
             StoreWrite::Shutdown(is_shut_down) => self.is_shut_down = *is_shut_down,
 
             // Nodes and their data.
@@ -352,32 +360,39 @@ impl StoreContents {
                     self.managed.insert(record.label.clone(), record.clone());
                 }
             }
-            StoreWrite::ForgetNode { managed, node } => {
+            StoreWrite::ForgetNode {
+                managed_node_label: managed,
+                node,
+            } => {
                 self.managed.remove(managed);
                 if let Some(node) = node {
                     self.nodes.remove(node);
                 }
             }
             StoreWrite::RetainedData(data) => {
-                self.retained_data.insert(data.node.clone(), data.clone());
+                self.removed_nodes_kept_data
+                    .insert(data.node.clone(), data.clone());
             }
             StoreWrite::DataErased(node) => {
-                self.retained_data.remove(node);
+                self.removed_nodes_kept_data.remove(node);
             }
             StoreWrite::Equivocation(equivocation) => {
                 let key = *equivocation.evidence.validator();
                 self.equivocations.insert(key, (**equivocation).clone());
             }
-            StoreWrite::LostVotesSwap(swap) => self.last_swap = Some(swap.clone()),
-            StoreWrite::HighestNumber(number) => self.highest_number = *number,
+            StoreWrite::LostVotesSwap(swap) => {
+                self.last_undelivered_votes_swap = Some(swap.clone());
+            }
+            StoreWrite::HighestNumber(number) => self.highest_node_number = *number,
 
             // The admission of nodes.
             StoreWrite::JoinToken(id) => self.join_token = Some(id.clone()),
             StoreWrite::Token(token) => {
-                self.tokens.insert(token.id.clone(), token.clone());
+                self.validator_tokens
+                    .insert(token.id.clone(), token.clone());
             }
             StoreWrite::RevokeToken(id) => {
-                self.tokens.remove(id);
+                self.validator_tokens.remove(id);
             }
             StoreWrite::Endorsements(endorsements) => self.endorsements = endorsements.clone(),
 
@@ -389,7 +404,7 @@ impl StoreContents {
             StoreWrite::Backup(backups) => self.newest_backups = Some(backups.clone()),
             StoreWrite::SeenReleases(releases) => self.seen_releases = Some(releases.clone()),
             StoreWrite::Upgrade(upgrade) => self.upgrade = Some((**upgrade).clone()),
-            StoreWrite::Maintenance(reservation) => self.maintenance.clone_from(reservation),
+            StoreWrite::Maintenance(reservation) => self.zone_maintenance.clone_from(reservation),
 
             // Certificates and epoch records.
             StoreWrite::EpochEnd(end) => {
@@ -401,12 +416,12 @@ impl StoreContents {
             StoreWrite::Epoch(epoch) => self.epoch = *epoch,
             StoreWrite::Record { signed, epoch } => self.put_new_record(signed, *epoch)?,
             StoreWrite::LearnedRecord { signed, epoch } => {
-                self.records
+                self.epoch_records
                     .insert(signed.record.number, (**signed).clone());
                 self.epoch = *epoch;
             }
             StoreWrite::Signature(signed) => {
-                self.records
+                self.epoch_records
                     .insert(signed.record.number, (**signed).clone());
             }
 
@@ -419,7 +434,7 @@ impl StoreContents {
                 // The ballot is a fencing token. A process with a newer one may sign a different
                 // record for the same epoch, so the record of this ballot must not be released.
                 if self.ballot_state.newest() != Some(*ballot) && !mutant!(OldBallotSigned) {
-                    return Err(WriteRefusal::OldBallot(*ballot));
+                    return Err(StoreWriteRefusal::OldBallot(*ballot));
                 }
                 self.put_new_record(signed, *epoch)?;
                 self.ballot_state = self.ballot_state.without_intent();
@@ -427,14 +442,14 @@ impl StoreContents {
             StoreWrite::BallotState(ballot_state) => self.ballot_state = ballot_state.clone(),
             StoreWrite::Statement(signed) => {
                 let author = signed.statement.author;
-                self.statements.insert(author, (**signed).clone());
+                self.seal_statements.insert(author, (**signed).clone());
             }
             StoreWrite::TakeOver {
-                starts,
+                new_registry_starts: starts,
                 ballot_state,
             } => {
                 for start in starts {
-                    self.starts.insert(start.start(), start.clone());
+                    self.registry_starts.insert(start.start(), start.clone());
                 }
                 self.ballot_state = ballot_state.clone();
             }
@@ -447,23 +462,27 @@ impl StoreContents {
     fn put_new_record(
         &mut self,
         signed: &SignedRecord,
-        epoch: StoredEpoch,
-    ) -> Result<(), WriteRefusal> {
+        epoch: StoredEpochState,
+    ) -> Result<(), StoreWriteRefusal> {
         let number = signed.record.number;
-        if self.records.contains_key(&number) && !mutant!(RecordReplaced) {
-            return Err(WriteRefusal::WrittenOnce("records"));
+        if self.epoch_records.contains_key(&number) && !mutant!(RecordReplaced) {
+            return Err(StoreWriteRefusal::WrittenOnce("records"));
         }
 
-        self.records.insert(number, signed.clone());
+        self.epoch_records.insert(number, signed.clone());
         self.epoch = epoch;
         Ok(())
     }
 }
 
 /// Sets a value that can be written only once. `name` identifies it in the error.
-fn put_once<T>(name: &'static str, slot: &mut Option<T>, value: T) -> Result<(), WriteRefusal> {
+fn put_once<T>(
+    name: &'static str,
+    slot: &mut Option<T>,
+    value: T,
+) -> Result<(), StoreWriteRefusal> {
     if slot.is_some() {
-        return Err(WriteRefusal::WrittenOnce(name));
+        return Err(StoreWriteRefusal::WrittenOnce(name));
     }
     *slot = Some(value);
     Ok(())

@@ -2,7 +2,9 @@
 
 use axolotl_common::{
     Authority, PublicKey,
-    registry_api::{Event, MaintenanceStatus, Notice, Readiness, StatusResponse, ZonesStatus},
+    registry_api::{
+        Event, HealingReadiness, MaintenanceStatus, Notice, StatusResponse, ZonesStatus,
+    },
 };
 
 use super::{
@@ -71,10 +73,10 @@ impl StatusAssembler<'_> {
         }
     }
 
-    fn readiness(&self, plan: &Plan) -> Readiness {
+    fn readiness(&self, plan: &Plan) -> HealingReadiness {
         match &self.deployment {
             Some(deployment) => view::readiness(&self.cluster.kernel, deployment, plan, self.now),
-            None => Readiness::default(),
+            None => HealingReadiness::default(),
         }
     }
 

@@ -3,7 +3,7 @@
 use axolotl_common::{
     Height, ParamsChange,
     owners::deciding_owners,
-    params::FixedParams,
+    params::GenesisOnlyParams,
     registry_api::{Notice, ParamsStatus, PendingParams},
 };
 
@@ -19,11 +19,11 @@ pub(super) fn params(state: &KernelState, chain: &TrackedChain, head: Height) ->
         let needs_owners = deciding_owners(&chain.validators, record).is_some();
         PendingParams {
             epoch: record.number,
-            record: record.hash(&chain.document.chain()),
-            needs_owners,
+            record_hash: record.hash(&chain.document.chain()),
+            needs_owner_approval: needs_owners,
             needs_approval: needs_owners
                 || (change.needs_approval() && chain.authorities().offline_keys.is_some()),
-            delay_s: if is_immediate { 0 } else { delay.as_secs() },
+            unapproved_delay_s: if is_immediate { 0 } else { delay.as_secs() },
             change,
         }
     });
@@ -31,12 +31,12 @@ pub(super) fn params(state: &KernelState, chain: &TrackedChain, head: Height) ->
         Some(pending) => schedule.with_change_unchecked(&pending.change, head),
         None => schedule,
     };
-    let warnings = FixedParams::from(&chain.document).warnings(&last.newest());
+    let warnings = GenesisOnlyParams::from(&chain.document).warnings(&last.newest());
     ParamsStatus {
         in_force: schedule.in_force,
         next: schedule.next,
         pending,
-        last_epoch: chain.last_params_epoch,
+        last_change_epoch: chain.last_params_epoch,
         warnings: warnings.iter().map(Notice::from).collect(),
     }
 }

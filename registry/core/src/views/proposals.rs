@@ -1,10 +1,10 @@
 //! The life cycle of proposals in `/status`.
 
 use axolotl_common::{
-    Decision, Hash,
+    ApprovableDecision, Hash,
     owners::deciding_owners,
     proposal::{ProposedChange, approvers},
-    registry_api::{NO_LIVE_QUORUM, Notice, ProposalState, ProposalStatus},
+    registry_api::{GovernanceProposalState, GovernanceProposalStatus, NO_LIVE_QUORUM, Notice},
 };
 
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     kernel::{
         membership::{
             chain::TrackedChain,
-            proposals::{ProposalOutcome, TrackedProposal},
+            proposals::{GovernanceProposalOutcome, TrackedGovernanceProposal},
         },
         observe::{proposals, snapshot},
         state::KernelState,
@@ -24,13 +24,13 @@ use crate::{
 const SHOWN: usize = 3;
 
 /// Returns the last proposals, newest first.
-pub(super) fn shown(state: &KernelState, now: Now) -> Vec<ProposalStatus> {
+pub(super) fn shown(state: &KernelState, now: Now) -> Vec<GovernanceProposalStatus> {
     let Some(chain) = state.membership.chain() else {
         return Vec::new();
     };
     let own = chain.proposals().filter(|proposal| {
         *proposal.change != ProposedChange::WITHDRAWAL
-            && proposal.outcome != ProposalOutcome::Reissued
+            && proposal.outcome != GovernanceProposalOutcome::Reissued
     });
     own.take(SHOWN)
         .map(|proposal| status(state, chain, &proposal, now))
@@ -38,66 +38,73 @@ pub(super) fn shown(state: &KernelState, now: Now) -> Vec<ProposalStatus> {
 }
 
 /// Returns the warning that calls approvers to a proposal that was issued again.
-pub(super) fn warning(state: &KernelState, proposals: &[ProposalStatus]) -> Option<Warning> {
+pub(super) fn warning(
+    state: &KernelState,
+    proposals: &[GovernanceProposalStatus],
+) -> Option<Warning> {
     state
         .membership
         .chain()
         .filter(|chain| chain.is_governed())?;
     let again = proposals
         .iter()
-        .find(|proposal| proposal.state == ProposalState::IssuedAgain)?;
+        .find(|proposal| proposal.state == GovernanceProposalState::IssuedAgain)?;
     Some(Warning::ApproveAgain {
         epoch: again.epoch,
-        change: again.change.clone(),
+        change: again.change_description.clone(),
     })
 }
 
 fn status(
     state: &KernelState,
     chain: &TrackedChain,
-    proposal: &TrackedProposal<'_>,
+    proposal: &TrackedGovernanceProposal<'_>,
     now: Now,
-) -> ProposalStatus {
+) -> GovernanceProposalStatus {
     let reference = chain.document.chain();
     let record = proposal.signed.record.hash(&reference);
     let (stage, waits_for) = match proposal.outcome {
-        ProposalOutcome::Open => {
+        GovernanceProposalOutcome::Open => {
             let why = objection(state, chain, record, now);
             (progress(chain, proposal, record, why), why.cloned())
         }
         // The next command may ask any node.
-        ProposalOutcome::InForce
+        GovernanceProposalOutcome::InForce
             if proposals::nodes_at_head(state, now)
                 .any(|(_, beat)| beat.epoch < proposal.epoch()) =>
         {
-            (ProposalState::Approved, None)
+            (GovernanceProposalState::Approved, None)
         }
-        ProposalOutcome::InForce => (ProposalState::InForce, None),
-        ProposalOutcome::Superseded if proposals::is_withdrawing(proposal, state.head(now)) => {
-            (ProposalState::Withdrawing, None)
+        GovernanceProposalOutcome::InForce => (GovernanceProposalState::InForce, None),
+        GovernanceProposalOutcome::Superseded
+            if proposals::is_withdrawing(proposal, state.head(now)) =>
+        {
+            (GovernanceProposalState::Withdrawing, None)
         }
-        ProposalOutcome::Superseded | ProposalOutcome::Withdrawn => {
-            (ProposalState::Withdrawn, None)
+        GovernanceProposalOutcome::Superseded | GovernanceProposalOutcome::Withdrawn => {
+            (GovernanceProposalState::Withdrawn, None)
         }
-        ProposalOutcome::Displaced(_) => {
+        GovernanceProposalOutcome::Displaced(_) => {
             let follow_up = proposals::follow_up(state, &snapshot::observe(state, now, None), now);
             (
-                ProposalState::Void,
+                GovernanceProposalState::Void,
                 follow_up.and_then(Result::err).as_ref().map(Notice::from),
             )
         }
-        ProposalOutcome::Reissued | ProposalOutcome::Expired => (ProposalState::Void, None),
+        GovernanceProposalOutcome::Reissued | GovernanceProposalOutcome::Expired => {
+            (GovernanceProposalState::Void, None)
+        }
     };
-    ProposalStatus {
+    GovernanceProposalStatus {
         epoch: proposal.epoch(),
-        succeeds: proposal.old_set.epoch(),
-        record,
-        change: proposal.describe(),
+        predecessor_epoch: proposal.preceding_validator_set.epoch(),
+        record_hash: record,
+        change_description: proposal.describe(),
         state: stage,
         approved_by: approvers(
             &reference,
             chain.authorities().offline_keys.as_ref(),
-            proposal.old_set,
+            proposal.preceding_validator_set,
             proposal.signed,
         ),
         waits_for,
@@ -106,31 +113,33 @@ fn status(
 
 fn progress(
     chain: &TrackedChain,
-    open: &TrackedProposal<'_>,
+    open: &TrackedGovernanceProposal<'_>,
     hash: Hash,
     objection: Option<&Notice>,
-) -> ProposalState {
-    let owners_decide = open.old_set.ownership().is_some()
-        && deciding_owners(open.old_set, &open.signed.record).is_some();
+) -> GovernanceProposalState {
+    let owners_decide = open.preceding_validator_set.ownership().is_some()
+        && deciding_owners(open.preceding_validator_set, &open.signed.record).is_some();
     let offline = || {
         chain.authorities().offline_keys_approve(
             &chain.document.chain(),
-            &Decision::Record { hash },
+            &ApprovableDecision::Record { hash },
             &open.signed.approvals,
         )
     };
     let is_approved = !open.lacks_owner_approvals() && (owners_decide || offline() != Some(false));
     match objection {
-        Some(why) if is_approved && why.code == NO_LIVE_QUORUM => ProposalState::WaitingForQuorum,
-        _ if is_approved => ProposalState::Approved,
+        Some(why) if is_approved && why.code == NO_LIVE_QUORUM => {
+            GovernanceProposalState::WaitingForQuorum
+        }
+        _ if is_approved => GovernanceProposalState::Approved,
         _ if chain
             .proposals()
             .nth(1)
-            .is_some_and(|before| before.outcome == ProposalOutcome::Reissued) =>
+            .is_some_and(|before| before.outcome == GovernanceProposalOutcome::Reissued) =>
         {
-            ProposalState::IssuedAgain
+            GovernanceProposalState::IssuedAgain
         }
-        _ => ProposalState::Proposed,
+        _ => GovernanceProposalState::Proposed,
     }
 }
 
@@ -151,7 +160,7 @@ fn objection<'a>(
         let report = beat
             .proposal
             .as_ref()
-            .filter(|report| report.record == record && state.rules.is_recent(*at, now))?;
+            .filter(|report| report.record_hash == record && state.rules.is_recent(*at, now))?;
         Some((*at, report.waits_for.as_ref()?))
     });
     let support = |why: &Notice| {

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::{
-    Fork, Height, NodeId, PublicKey, Versions,
+    Fork, Height, NodeId, PublicKey, SupportedVersions,
     registry_api::{
-        Coded, Event, MaintenanceStatus, NodeState, NodeStatus, Notice, ProposalFaultReport,
-        ProposalFaults, Readiness, RecoveryStatus, ReplicaStatus, Role, SpareStatus,
-        StatusResponse, UpgradeStatus, ZonesStatus,
+        BlockProposalFaultReport, CodedNotice, Event, HealingReadiness, MaintenanceStatus,
+        NodeState, NodeStatus, Notice, RecoveryStatus, ReplicaStatus, ReportedBlockProposalFaults,
+        Role, SpareStatus, StatusResponse, UpgradeStatus, ZonesStatus,
     },
 };
 
@@ -28,7 +28,7 @@ use crate::{
         observe::{forming, owners},
         state::KernelState,
     },
-    types::{instance::ManagedRecord, reason::NodeStateReason, text::rfc3339},
+    types::{instance::StoredManagedNode, reason::NodeStateReason, text::rfc3339},
 };
 
 /// Returns the last upgrade as `/status` shows it.
@@ -40,13 +40,15 @@ pub(crate) fn upgrade_shown(cluster: &Cluster) -> Option<UpgradeStatus> {
         .managed()
         .values()
         .filter(|managed| managed.should_run());
-    let wanted: Vec<&ManagedRecord> = wanted.map(|managed| &managed.record).collect();
-    let runs = |record: &&&ManagedRecord| record.release.as_ref() == Some(&upgrade.release);
+    let wanted: Vec<&StoredManagedNode> = wanted.map(|managed| &managed.record).collect();
+    let runs = |record: &&&StoredManagedNode| {
+        record.last_started_release.as_ref() == Some(&upgrade.release)
+    };
     Some(UpgradeStatus {
         release: upgrade.name.clone(),
         phase: upgrade.phase,
-        upgraded: wanted.iter().filter(runs).count(),
-        nodes: wanted.len(),
+        upgraded_count: wanted.iter().filter(runs).count(),
+        managed_node_count: wanted.len(),
         node: upgrade.turn.clone(),
         fault: upgrade.fault.as_ref().map(|(node, why)| Notice {
             message: format!("{node}: {why}"),
@@ -70,7 +72,7 @@ pub(crate) struct Overview {
     /// A lost quorum, and the state of its recovery.
     pub recovery: Option<RecoveryStatus>,
     /// Whether the chain heals.
-    pub(crate) readiness: Readiness,
+    pub(crate) readiness: HealingReadiness,
     /// What the loss of each zone means.
     pub(crate) zones: Option<ZonesStatus>,
     /// The maintenance of a zone.
@@ -101,7 +103,7 @@ fn node_status(
     };
     let beat = node.volatile.last_heartbeat.as_ref().map(|(_, beat)| beat);
     // The node reports in time, and is not expected to vote nevertheless.
-    if let Some(why) = beat.and_then(|beat| beat.unfit.as_ref())
+    if let Some(why) = beat.and_then(|beat| beat.unfit_reason.as_ref())
         && verdict.state == NodeState::Healthy
     {
         verdict.state = NodeState::Unfit;
@@ -134,9 +136,9 @@ fn node_status(
         approved: state.may_validate(record),
         quarantined: frontier::is_quarantined(state, node),
         state: verdict.state,
-        reason: verdict.reason.as_ref().map(|r| r.code().to_owned()),
-        reason_data: verdict.reason.as_ref().and_then(Coded::data),
-        detail: verdict.reason.as_ref().map(detail).map(|detail| {
+        state_reason_code: verdict.reason.as_ref().map(|r| r.code().to_owned()),
+        state_reason_data: verdict.reason.as_ref().and_then(CodedNotice::data),
+        state_explanation: verdict.reason.as_ref().map(detail).map(|detail| {
             match node.free_bytes_if_disk_full() {
                 Some(free) => format!(
                     "{detail}; its disk is full (last report: {} MB free)",
@@ -150,14 +152,14 @@ fn node_status(
         resources: beat.and_then(|beat| beat.resources),
         disk_full_in_s: disk_full_in.map(|time| time.as_secs()),
         disk_full_in_days: disk_full_in.map(|time| time.as_secs() / DAY.as_secs()),
-        oldest_block: beat.map(|beat| beat.oldest).unwrap_or_default(),
-        full_copy: record.full_copy,
+        oldest_block: beat.map(|beat| beat.oldest_block).unwrap_or_default(),
+        keeps_every_block: record.keeps_all_blocks,
         symptom,
         proposal_faults: proposal_faults(state, &record.public_key),
-        peers: beat.map(|beat| beat.peers).unwrap_or_default(),
-        unreached: Vec::new(),
+        peer_count: beat.map(|beat| beat.peer_count).unwrap_or_default(),
+        unreachable_validators: Vec::new(),
         incarnation: record.incarnation,
-        version: record.version.clone(),
+        version: record.software_version.clone(),
         zone: state.zone_of(record).cloned(),
         versions: record.versions,
         owner: owners::owner_of(state, &record.as_member()).cloned(),
@@ -167,13 +169,13 @@ fn node_status(
 }
 
 /// Returns what the other validators of the epoch last reported of a node's proposals.
-fn proposal_faults(state: &KernelState, key: &PublicKey) -> Option<ProposalFaults> {
+fn proposal_faults(state: &KernelState, key: &PublicKey) -> Option<ReportedBlockProposalFaults> {
     let members = state.membership.chain()?.validators.members().iter();
     let others = members.filter(|member| member.public_key != *key);
-    let mut shown = ProposalFaults {
-        invalid: 0,
+    let mut shown = ReportedBlockProposalFaults {
+        invalid_blocks: 0,
         not_in_time: 0,
-        withheld: 0,
+        withheld_blocks: 0,
         reporters: Vec::new(),
     };
     for node in others.filter_map(|member| state.nodes.by_key(&member.public_key)) {
@@ -181,14 +183,18 @@ fn proposal_faults(state: &KernelState, key: &PublicKey) -> Option<ProposalFault
             continue;
         };
         let mut reports = beat.proposal_faults.iter();
-        let about = |report: &&ProposalFaultReport| {
-            let counts = [report.invalid, report.not_in_time, report.withheld];
+        let about = |report: &&BlockProposalFaultReport| {
+            let counts = [
+                report.invalid_blocks,
+                report.not_in_time,
+                report.withheld_blocks,
+            ];
             report.validator == *key && counts != [0; 3]
         };
         if let Some(report) = reports.find(about) {
-            shown.invalid = shown.invalid.max(report.invalid);
+            shown.invalid_blocks = shown.invalid_blocks.max(report.invalid_blocks);
             shown.not_in_time = shown.not_in_time.max(report.not_in_time);
-            shown.withheld = shown.withheld.max(report.withheld);
+            shown.withheld_blocks = shown.withheld_blocks.max(report.withheld_blocks);
             shown.reporters.push(node.record.label.clone());
         }
     }
@@ -223,24 +229,24 @@ fn unregistered_status(
         approved: true,
         quarantined: false,
         state: verdict.state,
-        reason: verdict.reason.as_ref().map(|r| r.code().to_owned()),
-        reason_data: verdict.reason.as_ref().and_then(Coded::data),
-        detail: verdict.reason.as_ref().map(detail),
+        state_reason_code: verdict.reason.as_ref().map(|r| r.code().to_owned()),
+        state_reason_data: verdict.reason.as_ref().and_then(CodedNotice::data),
+        state_explanation: verdict.reason.as_ref().map(detail),
         voting: false,
         catching_up: None,
         resources: None,
         disk_full_in_s: None,
         disk_full_in_days: None,
         oldest_block: Height(0),
-        full_copy: false,
+        keeps_every_block: false,
         symptom: None,
         proposal_faults: None,
-        peers: 0,
-        unreached: Vec::new(),
+        peer_count: 0,
+        unreachable_validators: Vec::new(),
         incarnation: 0,
         version: String::new(),
         zone: None,
-        versions: Versions::default(),
+        versions: SupportedVersions::default(),
         owner: None,
         managed: true,
         runtime: instance_info(managed),
@@ -269,8 +275,8 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: Overview) -> StatusR
     );
     let owners = owners::owner_statuses(&cluster.kernel, &verdicts, now);
     let spares = SpareStatus {
-        target: cluster.kernel.rules.spare_nodes,
-        ready: spare_reports::count(&cluster.kernel, &verdicts, now).0,
+        desired_count: cluster.kernel.rules.spare_nodes,
+        ready_count: spare_reports::count(&cluster.kernel, &verdicts, now).0,
     };
     for (label, verdict) in verdicts {
         let status = match (
@@ -300,13 +306,13 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: Overview) -> StatusR
     StatusResponse {
         total_nodes: nodes.values().filter(present).count(),
         healthy_nodes: nodes.values().filter(|node| node.is_healthy).count(),
-        min_nodes: cluster.kernel.rules.min_nodes,
-        max_nodes: cluster.kernel.rules.max_nodes,
+        min_nodes: cluster.kernel.rules.min_validators,
+        max_nodes: cluster.kernel.rules.max_validators,
         target_nodes: cluster.kernel.membership.target_validators(),
         consensus_possible: validators.is_some()
             && healthy_voters >= quorum
             && !cluster.kernel.chain_progress.is_halted(),
-        scale_threshold: cluster.kernel.rules.min_nodes / 2 + 1,
+        scale_threshold: cluster.kernel.rules.min_validators / 2 + 1,
         quorum,
         epoch: validators.map(|set| set.epoch()).unwrap_or_default(),
         forks: cluster.kernel.membership.chain().map(|chain| {
@@ -323,7 +329,7 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: Overview) -> StatusR
             .fold(cluster.kernel.membership.origin().height(), Ord::max),
         leader: cluster.kernel.conduct.leader().cloned(),
         recovery: overview.recovery,
-        registration: if cluster.kernel.rules.open_registration {
+        registration_mode: if cluster.kernel.rules.open_registration {
             "open".to_owned()
         } else {
             "token".to_owned()
@@ -339,13 +345,13 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: Overview) -> StatusR
             .chain()
             .map(|chain| chain.document.chain().id.0),
         authority: overview.authority,
-        forming: forming::genesis_wait(&cluster.kernel)
+        genesis_waits_for: forming::genesis_wait(&cluster.kernel)
             .as_ref()
             .map(Notice::from),
         conditions: None,
         warnings,
-        plan: overview.plan,
-        decisions: overview.decisions,
+        planned_work: overview.plan,
+        recent_decisions: overview.decisions,
         kept_data: expiry::kept_shown(cluster, now),
         observers,
         spares,
@@ -388,11 +394,11 @@ fn note_unreached(state: &KernelState, nodes: &mut BTreeMap<NodeId, NodeStatus>)
         ) else {
             continue;
         };
-        let mut reached: BTreeSet<PublicKey> = beat.reachable.iter().copied().collect();
+        let mut reached: BTreeSet<PublicKey> = beat.reachable_peers.iter().copied().collect();
         reached.insert(node.record.public_key);
         let others = healthy.iter().map(|other| &other.record);
         let missing = others.filter(|other| !reached.contains(&other.public_key));
-        shown.unreached = missing.map(|other| other.label.clone()).collect();
+        shown.unreachable_validators = missing.map(|other| other.label.clone()).collect();
     }
 }
 

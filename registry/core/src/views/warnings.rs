@@ -15,7 +15,7 @@ use crate::{
         upgrades::setting::Drift,
     },
     kernel::recovery::Recovery,
-    types::{effect::Moment, reason::Fence, replicas::ControlPlane},
+    types::{effect::Moment, reason::RegistryFenceReason, replicas::ControlPlane},
 };
 
 /// What the warnings of `/status` are derived from.
@@ -52,7 +52,7 @@ impl WarningSources<'_> {
     /// reach the registry before it can take over.
     fn takeover_warning(&self) -> Option<Notice> {
         let is_unconfirmed = self.cluster.kernel.provenance.is_unconfirmed();
-        is_unconfirmed.then(|| Notice::from(&Fence::TakeOverNeeded))
+        is_unconfirmed.then(|| Notice::from(&RegistryFenceReason::TakeOverNeeded))
     }
 
     fn damage_warnings(&self) -> Vec<Notice> {

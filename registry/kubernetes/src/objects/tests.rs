@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs, path::Path, time::Duration};
 use axolotl_common::{
     KeyPair,
     recovery::{RegistryStart, StartId},
-    tokens::{Token, TokenKey},
+    tokens::{Token, TokenDerivationKey},
 };
 use axolotl_registry_runtime::NodeFile;
 
@@ -50,7 +50,7 @@ fn options() -> KubernetesOptions {
         prefix: "axolotl-".to_owned(),
         store_id: "5e1f".to_owned(),
         registry_url: "https://registry:9443".to_owned(),
-        tokens: TokenKey::derive(&KeyPair::from_seed(&[9; 32])),
+        tokens: TokenDerivationKey::derive(&KeyPair::from_seed(&[9; 32])),
         environment: vec![("LOG_FORMAT".to_owned(), "json".to_owned())],
         files: vec![NodeFile {
             is_reloaded: false,
@@ -71,15 +71,15 @@ fn with_template() -> KubernetesOptions {
 fn spec() -> SpawnSpec {
     SpawnSpec {
         node: NodeId::numbered(3),
-        number: 3,
-        generation: 2,
-        leader: false,
+        node_number: 3,
+        spawn_attempt: 2,
+        is_first_genesis_validator: false,
         observer: false,
-        archive: false,
+        is_archive_node: false,
         home_machine: None,
-        reserved_zone: None,
-        zones: Vec::new(),
-        release: None,
+        zone_under_maintenance: None,
+        preferred_zones: Vec::new(),
+        program_path_or_image: None,
     }
 }
 
@@ -98,7 +98,7 @@ fn objects_are_those_that_are_checked_in() {
     let (node, uid) = (&spec.node, "0b1e");
     let files = BackupFiles::from([("store.json".to_owned(), "{}".to_owned())]);
     let start = RegistryStart {
-        counter: 7,
+        start_number: 7,
         id: StartId([1; 16]),
     };
     let lease = written(&vacant(&options.lease_name()), start, Duration::ZERO, 1_500);
@@ -140,7 +140,7 @@ fn objects_are_those_that_are_checked_in() {
 #[test]
 fn a_template_adds_to_both_kinds_of_pod_and_removes_nothing() {
     let spec = SpawnSpec {
-        release: Some("next".to_owned()),
+        program_path_or_image: Some("next".to_owned()),
         ..spec()
     };
     let pods = |options: KubernetesOptions| {

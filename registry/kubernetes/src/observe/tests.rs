@@ -222,7 +222,13 @@ fn of_a_node_the_pod_that_takes_over_counts() {
     let found = instances(&pods, &claims, "own");
     let seen: Vec<_> = found
         .iter()
-        .map(|found| (found.instance.generation, found.origin, found.ended.clone()))
+        .map(|found| {
+            (
+                found.instance.spawn_attempt,
+                found.origin,
+                found.ended.clone(),
+            )
+        })
         .collect();
     let gone = Some(InstanceExit::Crash(CrashCause::Gone));
     assert_eq!(

@@ -9,7 +9,7 @@ use axolotl_common::NodeId;
 use axolotl_registry::store::{self, Store};
 use axolotl_registry_core::{
     features::history::types::{AcceptedLoss, StoredFloor},
-    stored::{StoreContents, StoreWrite, StoredTarget},
+    stored::{StoreContents, StoreWrite, StoredValidatorTarget},
     types::{node::NodeRecord, rights::SeatApproval},
 };
 
@@ -32,7 +32,7 @@ pub fn carry_over(data_dir: &Path, old: &StoreContents, keeps_target: bool) -> a
             "the store in {place} belongs to another chain than the backup; choose an empty directory"
         );
     }
-    if new.starts.is_empty() {
+    if new.registry_starts.is_empty() {
         for write in writes(old, &new, keeps_target) {
             store.write(&write)?;
         }
@@ -62,15 +62,18 @@ fn writes(old: &StoreContents, new: &StoreContents, keeps_target: bool) -> Vec<S
         StoreWrite::Endorsements(old.endorsements.clone()),
     ];
     if let Some(requested) = old.validator_target.filter(|_| keeps_target) {
-        writes.push(StoreWrite::ValidatorTarget(StoredTarget {
-            setting: StoredTarget::NEXT_SETTING,
+        writes.push(StoreWrite::ValidatorTarget(StoredValidatorTarget {
+            configured_validators_at_request: StoredValidatorTarget::NEXT_SETTING,
             ..requested
         }));
     }
     let floor = old.history_floor.as_ref().map(StoredFloor::after_restart);
     writes.extend(floor.map(StoreWrite::HistoryFloor));
     writes.extend(old.join_token.clone().map(StoreWrite::JoinToken));
-    let unused = old.tokens.values().filter(|token| token.used_by.is_none());
+    let unused = old
+        .validator_tokens
+        .values()
+        .filter(|token| token.used_by.is_none());
     writes.extend(unused.cloned().map(StoreWrite::Token));
     let proven = old.equivocations.values().cloned();
     writes.extend(proven.map(Box::new).map(StoreWrite::Equivocation));
@@ -79,9 +82,11 @@ fn writes(old: &StoreContents, new: &StoreContents, keeps_target: bool) -> Vec<S
 
 /// Returns the highest number that a store has given to a node.
 fn highest_number(stored: &StoreContents) -> u64 {
-    let nodes = stored.nodes.values().map(|node| node.number);
-    let managed = stored.managed.values().map(|node| node.number);
-    nodes.chain(managed).fold(stored.highest_number, u64::max)
+    let nodes = stored.nodes.values().map(|node| node.node_number);
+    let managed = stored.managed.values().map(|node| node.node_number);
+    nodes
+        .chain(managed)
+        .fold(stored.highest_node_number, u64::max)
 }
 
 /// Returns the records that keep revoked and expelled keys out. One whose label a new validator has gets the next number.
@@ -93,7 +98,8 @@ fn tombstones(old: &StoreContents, new: &StoreContents, highest: &mut u64) -> Ve
             continue;
         }
         let mut member = lost.as_member();
-        let collides = |node: &NodeRecord| node.label == lost.label || node.number == lost.number;
+        let collides =
+            |node: &NodeRecord| node.label == lost.label || node.node_number == lost.node_number;
         if new.nodes.values().any(collides) {
             *highest += 1;
             member.node_id = NodeId::numbered(*highest);
@@ -102,8 +108,8 @@ fn tombstones(old: &StoreContents, new: &StoreContents, highest: &mut u64) -> Ve
             instance: None,
             approval: lost.approval,
             leaving: lost.leaving,
-            needs_endorsement: lost.needs_endorsement,
-            ..NodeRecord::of_member(&member, lost.number)
+            admitted_by_endorsement: lost.admitted_by_endorsement,
+            ..NodeRecord::of_member(&member, lost.node_number)
         });
     }
     records

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use axolotl_common::tokens::TokenKey;
+use axolotl_common::tokens::TokenDerivationKey;
 use axolotl_registry::{
     runtime::{NoRuntime, ProcessLimits, ProcessOptions, ProcessRuntime, Runtime, RuntimeChange},
     service::Registry,
@@ -76,7 +76,7 @@ fn process_options(
     config: &Config,
     store_id: String,
     address: SocketAddr,
-    tokens: TokenKey,
+    tokens: TokenDerivationKey,
 ) -> ProcessOptions {
     let host = config.listen.ip();
     let host = if host.is_unspecified() {
@@ -104,7 +104,7 @@ fn process_options(
     }
 }
 
-fn docker_options(config: &Config, store_id: String, tokens: TokenKey) -> DockerOptions {
+fn docker_options(config: &Config, store_id: String, tokens: TokenDerivationKey) -> DockerOptions {
     let docker = config.docker.clone();
     let NodeSettings { environment, files } = config.nodes.clone();
     DockerOptions {

@@ -8,8 +8,8 @@ use std::{
 
 use anyhow::{Context, ensure};
 use axolotl_common::genesis::{
-    DEV_CHAIN_ID, GenesisDifference, GenesisDocument, GenesisTemplate, MAX_IDLE_INTERVAL_MS,
-    MAX_TEMPLATE_BYTES, Timing,
+    ConsensusTiming, DEV_CHAIN_ID, GenesisDifference, GenesisDocument, GenesisTemplate,
+    MAX_IDLE_INTERVAL_MS, MAX_TEMPLATE_BYTES,
 };
 use axolotl_files::{copy_text, remove_if_there};
 use axolotl_large_genesis::staged;
@@ -65,7 +65,7 @@ pub struct GenesisConfig {
 
 #[derive(Clone, Debug)]
 enum Source {
-    Development(Timing),
+    Development(ConsensusTiming),
     /// A file and its content.
     Template(PathBuf, Box<TemplateFile>),
     /// A file that is read only for a new chain: reading takes long, and needs the data directory.
@@ -158,7 +158,7 @@ impl GenesisConfig {
         );
         warn_of(&findings_in(chain.value()));
         // No second genesis is ever formed.
-        let template = GenesisTemplate::development(&Timing::default());
+        let template = GenesisTemplate::development(&ConsensusTiming::default());
         Ok(Prepared {
             template,
             differences,
@@ -270,7 +270,7 @@ fn warn_of(findings: &[Finding]) {
     }
 }
 
-fn timing(args: &GenesisArgs, timer_divisor: u32, faults: &mut Faults) -> Timing {
+fn timing(args: &GenesisArgs, timer_divisor: u32, faults: &mut Faults) -> ConsensusTiming {
     let (empty, least) = (args.empty_block_interval, args.min_block_interval);
     if empty > Duration::from_millis(MAX_IDLE_INTERVAL_MS) {
         let why = format!(
@@ -287,10 +287,10 @@ fn timing(args: &GenesisArgs, timer_divisor: u32, faults: &mut Faults) -> Timing
         );
         faults.conflict(&["EMPTY_BLOCK_INTERVAL"], fault);
     }
-    let mut timing = Timing {
+    let mut timing = ConsensusTiming {
         empty_block_interval_ms: empty.as_millis() as u64,
         min_block_interval_ms: least.as_millis() as u64,
-        ..Timing::default()
+        ..ConsensusTiming::default()
     };
     for time in [
         &mut timing.seal_veto_ms,

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use axolotl_common::{KeyPair, tokens::TokenKey};
+use axolotl_common::{KeyPair, tokens::TokenDerivationKey};
 use axolotl_registry_kubernetes::{KubernetesOptions, PodTemplate, check, parse_quantity};
 use axolotl_service::user_file;
 use axolotl_settings::{
@@ -102,7 +102,7 @@ impl KubernetesConfig {
         &self,
         store_id: String,
         registry_url: String,
-        tokens: TokenKey,
+        tokens: TokenDerivationKey,
         environment: Vec<(String, String)>,
     ) -> KubernetesOptions {
         let args = self.args.clone();
@@ -137,7 +137,7 @@ impl KubernetesArgs {
     /// Says what a Kubernetes cluster lacks; fails when that is something that the chain needs.
     pub async fn check_cluster(&self) -> anyhow::Result<String> {
         let config = self.read()?;
-        let tokens = TokenKey::derive(&KeyPair::generate());
+        let tokens = TokenDerivationKey::derive(&KeyPair::generate());
         let options = config.options("check".to_owned(), String::new(), tokens, Vec::new());
         let report = check(&options).await?;
         anyhow::ensure!(
@@ -226,7 +226,7 @@ mod tests {
     fn user_ids_are_left_to_the_cluster_only_on_request() {
         let assigned = |line: &[&str]| {
             let config = Check::parse_from(line.iter().copied()).args.read().unwrap();
-            let tokens = TokenKey::derive(&KeyPair::generate());
+            let tokens = TokenDerivationKey::derive(&KeyPair::generate());
             let options = config.options(String::new(), String::new(), tokens, Vec::new());
             options.assigned_user_ids
         };

@@ -15,10 +15,10 @@ fn the_defaults_are_those_of_the_contract() {
     assert_eq!(config.listen.port(), 9090);
     assert_eq!(
         (
-            rules.min_nodes,
+            rules.min_validators,
             rules.genesis_nodes,
-            rules.target_nodes,
-            rules.max_nodes
+            rules.default_target_validators,
+            rules.max_validators
         ),
         (2, 4, 4, 10)
     );
@@ -32,7 +32,10 @@ fn the_defaults_are_those_of_the_contract() {
             .ends_with("registry-data/admin_token")
     );
     assert_eq!(
-        read(&["--genesis-nodes", "7"]).unwrap().rules.target_nodes,
+        read(&["--genesis-nodes", "7"])
+            .unwrap()
+            .rules
+            .default_target_validators,
         7
     );
 }

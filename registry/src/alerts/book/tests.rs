@@ -1,10 +1,10 @@
 use std::collections::BTreeMap;
 
 use axolotl_common::{
-    Epoch, Height, Versions,
+    Epoch, Height, SupportedVersions,
     registry_api::{
-        Halt, MaintenancePhase, MaintenanceStatus, NodeState, NodeStatus, Notice, ObserverStatus,
-        Role, SpareStatus, Symptom, SymptomCode,
+        ChainHalt, MaintenancePhase, MaintenanceStatus, NodeState, NodeStatus, NodeSymptom, Notice,
+        ObserverStatus, Role, SpareStatus, SymptomCode,
     },
 };
 use axolotl_registry_core::Warning;
@@ -33,25 +33,25 @@ fn node(number: u64, state: NodeState) -> (NodeId, NodeStatus) {
         role: Role::Validator,
         approved: true,
         state,
-        detail: None,
-        reason: None,
-        reason_data: None,
+        state_explanation: None,
+        state_reason_code: None,
+        state_reason_data: None,
         voting: state == NodeState::Healthy,
         symptom: None,
         proposal_faults: None,
-        peers: 3,
-        unreached: Vec::new(),
+        peer_count: 3,
+        unreachable_validators: Vec::new(),
         incarnation: 1,
         version: String::new(),
         zone: None,
-        versions: Versions::default(),
+        versions: SupportedVersions::default(),
         managed: true,
         catching_up: None,
         resources: None,
         disk_full_in_s: None,
         disk_full_in_days: None,
         oldest_block: Height(0),
-        full_copy: false,
+        keeps_every_block: false,
         runtime: None,
     };
     (id, status)
@@ -84,15 +84,15 @@ fn status(failed: u64) -> StatusResponse {
         height: Height(7),
         leader: None,
         recovery: None,
-        registration: "token".to_owned(),
+        registration_mode: "token".to_owned(),
         genesis_hash: None,
         authority: None,
         chain_id: Some(7_777),
-        forming: None,
+        genesis_waits_for: None,
         warnings: Vec::new(),
         conditions: None,
-        plan: Vec::new(),
-        decisions: Vec::new(),
+        planned_work: Vec::new(),
+        recent_decisions: Vec::new(),
         kept_data: Vec::new(),
         observers: ObserverStatus::default(),
         spares: SpareStatus::default(),
@@ -118,7 +118,7 @@ fn codes(alerts: &[Alert]) -> Vec<(AlertStatus, &str)> {
 fn alerts_of(status: &StatusResponse) -> Vec<Alert> {
     let found = conditions::of(status).into_iter();
     found
-        .filter(|one| one.severity > Severity::Info && one.delay_s <= 300)
+        .filter(|one| one.severity > Severity::Info && one.alert_delay_s <= 300)
         .map(Alert::from)
         .collect()
 }
@@ -229,11 +229,11 @@ fn a_zone_that_fails_as_a_whole_is_one_alert() {
 fn a_validator_that_lies_is_critical() {
     let mut status = status(0);
     let liar = status.nodes.get_mut(&NodeId::numbered(2)).unwrap();
-    liar.symptom = Some(Symptom {
+    liar.symptom = Some(NodeSymptom {
         code: SymptomCode::Equivocating,
         text: "it signed two prevotes".to_owned(),
         height: Height(7),
-        age_ms: 10,
+        last_vote_age_ms: 10,
         reporters: Vec::new(),
     });
     let found = alerts_of(&status);
@@ -281,9 +281,9 @@ fn a_maintenance_excuses_its_own_nodes_only() {
         status.maintenance = Some(MaintenanceStatus {
             zone: "a".parse().unwrap(),
             phase: MaintenancePhase::Ready,
-            until: String::new(),
+            expires_at: String::new(),
             nodes: vec![NodeId::numbered(reserved)],
-            waiting: None,
+            waits_for: None,
         });
         let found: Vec<String> = alerts_of(&status).into_iter().map(|one| one.code).collect();
         assert_eq!(found, expected);
@@ -293,9 +293,9 @@ fn a_maintenance_excuses_its_own_nodes_only() {
 #[test]
 fn a_halt_is_one_alert_and_its_end_another() {
     let (mut book, mut halted) = (AlertBook::new(Severity::Warning), status(0));
-    halted.readiness.halted = Some(Box::new(Halt {
+    halted.readiness.halted = Some(Box::new(ChainHalt {
         height: Height(7),
-        seconds: 20,
+        seconds_without_block: 20,
         advice: None,
     }));
     let sent = (0..60).flat_map(|at| {

@@ -15,12 +15,12 @@ async fn a_node_is_asked_at_its_next_address_if_one_does_not_answer() {
     let router: Router = Router::new().route(SNAPSHOT_PATH, get(|| async { "the chain" }));
     let server = tokio::spawn(async move { axum::serve(listener, router).await });
     let access = BackupAccess::new(BackupConfig::default());
-    let ticket = SnapshotTicket {
-        genesis: Hash([7; 32]),
+    let ticket = SnapshotReadTicket {
+        genesis_hash: Hash([7; 32]),
         node: KeyPair::from_seed(&[1; 32]).public(),
         issued_ms: 1,
-        blocks: true,
-        cpu_percent: DEFAULT_CPU_PERCENT,
+        includes_old_blocks: true,
+        max_cpu_percent: DEFAULT_CPU_PERCENT,
         appointment: None,
         signature: Signature::MISSING,
     };

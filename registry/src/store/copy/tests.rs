@@ -2,7 +2,7 @@
 
 use axolotl_common::recovery::{Ballot, StartId};
 use axolotl_registry_core::{
-    stored::{StoreWrite, StoredTarget},
+    stored::{StoreWrite, StoredValidatorTarget},
     types::recovery_state::RecoveryIntent,
 };
 
@@ -16,9 +16,9 @@ fn filled(dir: &Path) -> Store {
         .write(&StoreWrite::Authority(PublicKey([1; 32])))
         .unwrap();
     store.write(&StoreWrite::HighestNumber(7)).unwrap();
-    let target = StoredTarget {
-        target: 5,
-        setting: 4,
+    let target = StoredValidatorTarget {
+        requested_validators: 5,
+        configured_validators_at_request: 4,
     };
     store.write(&StoreWrite::ValidatorTarget(target)).unwrap();
     for id in [1, 2] {
@@ -35,7 +35,7 @@ fn filled(dir: &Path) -> Store {
             has_ordered_seal: false,
             is_counting_unsealed: false,
             trusts_survivors: false,
-            forced: false,
+            accepts_block_loss: false,
             take_over: false,
         });
         store.write(&StoreWrite::BallotState(ledger)).unwrap();
@@ -55,10 +55,10 @@ fn a_copy_lacks_the_newest_start_only() {
     Store::restore(&to, &copy).unwrap();
 
     let mut expected = store.load().unwrap();
-    let (newest, _) = expected.starts.pop_last().unwrap();
+    let (newest, _) = expected.registry_starts.pop_last().unwrap();
     expected.ballot_state = expected.ballot_state.without_start(newest);
     assert_eq!(expected.ballot_state.intent, None);
-    assert_eq!(expected.ballot_state.ballots.len(), 1);
+    assert_eq!(expected.ballot_state.highest_per_registry_start.len(), 1);
     let restored = reopened(&to);
     assert_eq!(restored.load().unwrap(), expected);
     assert_eq!(restored.store_id().unwrap(), store.store_id().unwrap());

@@ -44,7 +44,10 @@ fn a_migration_that_is_cut_anywhere_loses_nothing() {
     let expected = content(&store);
     let (stored, events, id) = &expected;
     assert_eq!(id, "40664e45216ce996");
-    assert_eq!((stored.epoch.in_force, stored.records.len()), (Epoch(1), 1));
+    assert_eq!(
+        (stored.epoch.in_force, stored.epoch_records.len()),
+        (Epoch(1), 1)
+    );
     assert_eq!(events.last().unwrap().id, 4_294_967_356);
     let instances = stored.nodes.values().map(|node| node.instance.clone());
     assert!(instances.eq([1, 2, 3, 5].map(|n| Some(NodeId::numbered(n)))));

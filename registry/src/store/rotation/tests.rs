@@ -7,10 +7,10 @@ use axolotl_common::{
 };
 use axolotl_registry_core::{
     kernel::failover::StorePosition,
-    stored::{StoreWrite, StoredEpoch, StoredGenesis},
+    stored::{StoreWrite, StoredEpochState, StoredGenesis},
     types::{
         node::NodeRecord,
-        recovery_state::{BallotState, RecoveryIntent, StoreProvenance},
+        recovery_state::{RecoveryBallotState, RecoveryIntent, StoreProvenance},
     },
 };
 use tempfile::TempDir;
@@ -57,7 +57,7 @@ fn formed() -> (TempDir, Store) {
     let signature = key(FIRST).sign(&document.first_epoch_record().sign_bytes(&document.chain()));
     let start = StoreContents::default().next_start(StartId([1; 16]), 5);
     store
-        .set_lease(BallotState::default().next_ballot(start.start()))
+        .set_lease(RecoveryBallotState::default().next_ballot(start.start()))
         .unwrap();
     for write in [
         StoreWrite::Authority(key(FIRST).public()),
@@ -84,7 +84,7 @@ fn rotate(
     new: &Appointment,
     installed: &Installed,
 ) -> Result<bool, RotationError> {
-    super::rotate(store, new, installed, &Witness::default())
+    super::rotate(store, new, installed, &StoreWitness::default())
 }
 
 fn refusal(store: &mut Store, new: &Appointment, installed: &Installed) -> RotationError {
@@ -97,9 +97,9 @@ fn refusal(store: &mut Store, new: &Appointment, installed: &Installed) -> Rotat
 #[test]
 fn one_write_changes_key_token_and_lease_and_nothing_else() {
     let (_dir, mut store) = formed();
-    let restored = BallotState {
+    let restored = RecoveryBallotState {
         provenance: StoreProvenance::Restored,
-        ..BallotState::default()
+        ..RecoveryBallotState::default()
     };
     store.write(&StoreWrite::BallotState(restored)).unwrap();
     let (before, writes, new) = (store.load().unwrap(), store.writes(), appointment(11, 1));
@@ -129,10 +129,10 @@ fn one_write_changes_key_token_and_lease_and_nothing_else() {
 fn the_lease_stays_only_if_the_witness_has_missed_nothing() {
     // A replica watches two writes, and is stopped. A minute later, the command finds the store at `last_write`.
     for (last_write, stays) in [(2, true), (9, false)] {
-        let mut witness = Witness::default();
+        let mut witness = StoreWitness::default();
         for (last_write, at_ms) in [(1, 0), (2, 5_000), (last_write, 65_000)] {
             let position = StorePosition {
-                cluster: 1,
+                etcd_cluster_id: 1,
                 created_ms: 0,
                 last_write,
                 has_chain: true,
@@ -190,7 +190,7 @@ fn only_an_approved_newer_appointment_of_a_new_key_is_accepted() {
 #[test]
 fn a_pending_record_or_a_recovery_prevents_a_rotation() {
     let ((_dir, mut store), none, new) = (formed(), Installed::default(), appointment(11, 1));
-    let epoch = StoredEpoch {
+    let epoch = StoredEpochState {
         in_force: Epoch(0),
         pending: Some(Epoch(1)),
     };
@@ -199,18 +199,18 @@ fn a_pending_record_or_a_recovery_prevents_a_rotation() {
         refusal(&mut store, &new, &none),
         RotationError::Pending(Epoch(1))
     ));
-    let open = BallotState::default().with_intent(RecoveryIntent {
+    let open = RecoveryBallotState::default().with_intent(RecoveryIntent {
         ballot: store.lease().unwrap().unwrap(),
         epoch: Epoch(0),
         has_ordered_seal: true,
         is_counting_unsealed: false,
         trusts_survivors: false,
-        forced: false,
+        accepts_block_loss: false,
         take_over: false,
     });
-    let given_up = BallotState {
+    let given_up = RecoveryBallotState {
         abandoned_seal_epoch: Some(Epoch(0)),
-        ..BallotState::default()
+        ..RecoveryBallotState::default()
     };
     for ledger in [open, given_up] {
         store.write(&StoreWrite::BallotState(ledger)).unwrap();

@@ -3,7 +3,7 @@
 use std::{sync::mpsc, time::Duration};
 
 use axolotl_registry_core::kernel::failover::{
-    EtcdWriteGuard, ReplicaTerm, Revision, StorePosition,
+    EtcdWriteGuard, ReplicaLeadershipPeriod, Revision, StorePosition,
 };
 use tokio::{runtime::Handle, time::sleep};
 use tokio_util::sync::CancellationToken;
@@ -88,10 +88,10 @@ impl Writer {
             EtcdWriteGuard::LeaderLease(lease) => Compare::LeasedBy(LEADER, lease),
             EtcdWriteGuard::LastWriteAt(revision) => Compare::ModifiedAt(HEAD, revision),
         };
-        let guards = ReplicaTerm {
+        let guards = ReplicaLeadershipPeriod {
             leader_key_revision: since,
             lease_id,
-            last_write,
+            last_write_revision: last_write,
         }
         .guards();
         let transaction = Transaction {

@@ -1,13 +1,13 @@
 //! What every backend must do. `system` runs it against etcd.
 
 use axolotl_common::{
-    Evidence, Height, Member, NodeId, Round, VolumeId, VoteKind,
-    recovery::Statement,
+    EquivocationEvidence, Height, Member, NodeId, Round, VolumeId, VoteKind,
+    recovery::SealStatement,
     votes::{SignedVote, Vote},
 };
 use axolotl_registry_core::{
-    features::history::types::Release, instance::InstanceOrigin, stored::StoredTarget,
-    types::node::LostVotesSwap,
+    features::history::types::Release, instance::InstanceOrigin, stored::StoredValidatorTarget,
+    types::node::UndeliveredVotesSwap,
 };
 
 use super::*;
@@ -24,7 +24,7 @@ const RESERVATION: &str =
 fn writes() -> Vec<StoreWrite> {
     let chain = ChainRef {
         id: ChainId(7),
-        genesis: Hash([7; 32]),
+        genesis_hash: Hash([7; 32]),
     };
     let authority = KeyPair::from_seed(&[9; 32]);
     let signed = |number| {
@@ -34,7 +34,7 @@ fn writes() -> Vec<StoreWrite> {
         };
         Box::new(record.sign(&chain, &authority))
     };
-    let epoch = |number| StoredEpoch {
+    let epoch = |number| StoredEpochState {
         in_force: Epoch(number),
         pending: None,
     };
@@ -46,7 +46,7 @@ fn writes() -> Vec<StoreWrite> {
         };
         NodeRecord::of_member(&member, number.into())
     };
-    let managed = |number| ManagedRecord::new(number, InstanceOrigin::Registry);
+    let managed = |number| StoredManagedNode::new(number, InstanceOrigin::Registry);
     let genesis = Box::new(StoredGenesis {
         document: serde_json::json!({ "chainId": 7 }),
         hash: None,
@@ -56,34 +56,34 @@ fn writes() -> Vec<StoreWrite> {
         start: start(1, 1),
         attempt,
     };
-    let record = |counter| StartRecord {
+    let record = |counter| StoredRegistryStart {
         counter,
         id: StartId([counter as u8; 16]),
         at_ms: counter,
     };
     let statement = |sealed| {
-        let statement = Statement {
+        let statement = SealStatement {
             author: authority.public(),
             volume: VolumeId([9; 16]),
-            sealed: Epoch(sealed),
+            sealed_epoch: Epoch(sealed),
             ballot: ballot(1),
             head: Height(0),
-            head_hash: chain.genesis,
+            head_hash: chain.genesis_hash,
             certificate: None,
-            governing: Epoch(0),
+            governing_epoch: Epoch(0),
             lock: None,
             last_vote: None,
-            seen: Vec::new(),
+            highest_peer_votes: Vec::new(),
         };
-        Box::new(SignedStatement {
+        Box::new(SignedSealStatement {
             statement,
             signature: authority.sign(b"statement"),
             seal_signature: authority.sign(b"seal"),
         })
     };
-    let target = StoredTarget {
-        target: 5,
-        setting: 4,
+    let target = StoredValidatorTarget {
+        requested_validators: 5,
+        configured_validators_at_request: 4,
     };
     let kept = |number| KeptData {
         archive: false,
@@ -111,7 +111,7 @@ fn writes() -> Vec<StoreWrite> {
         SignedVote { vote, signature }
     };
     let equivocation = Equivocation {
-        evidence: Evidence::Votes {
+        evidence: EquivocationEvidence::Votes {
             first: vote(None),
             second: vote(Some(Hash([1; 32]))),
         },
@@ -128,7 +128,7 @@ fn writes() -> Vec<StoreWrite> {
         StoreWrite::Nodes(vec![node(1), node(2)]),
         StoreWrite::ManagedNodes(vec![managed(1), managed(2), managed(10)]),
         StoreWrite::ForgetNode {
-            managed: NodeId::numbered(2),
+            managed_node_label: NodeId::numbered(2),
             node: Some(NodeId::numbered(1)),
         },
         StoreWrite::HighestNumber(10),
@@ -136,9 +136,9 @@ fn writes() -> Vec<StoreWrite> {
         StoreWrite::RetainedData(kept(3)),
         StoreWrite::DataErased(NodeId::numbered(2)),
         StoreWrite::Equivocation(Box::new(equivocation)),
-        StoreWrite::LostVotesSwap(LostVotesSwap {
+        StoreWrite::LostVotesSwap(UndeliveredVotesSwap {
             replaced: PublicKey([1; 32]),
-            incarnation: 3,
+            replaced_node_incarnation: 3,
             successor: PublicKey([2; 32]),
             at_ms: 7,
         }),
@@ -184,7 +184,7 @@ fn writes() -> Vec<StoreWrite> {
             epoch: epoch(2),
         },
         StoreWrite::TakeOver {
-            starts: vec![record(2), record(300)],
+            new_registry_starts: vec![record(2), record(300)],
             ballot_state: ledger(ballot(3)),
         },
     ];
@@ -194,9 +194,9 @@ fn writes() -> Vec<StoreWrite> {
             start: start(counter, 1),
             attempt: 1,
         });
-        StoreWrite::BallotState(BallotState {
-            ballots: ballots.collect(),
-            ..BallotState::default()
+        StoreWrite::BallotState(RecoveryBallotState {
+            highest_per_registry_start: ballots.collect(),
+            ..RecoveryBallotState::default()
         })
     };
     let large = [

@@ -99,7 +99,7 @@ fn only_the_newest_term_writes_and_a_large_batch_is_atomic() {
     let paused = fixture.open();
     fixture.elect();
     assert!(matches!(paused.confirm_writer(), Err(StoreError::Deposed)));
-    assert_eq!(fixture.open().load().unwrap().highest_number, 0);
+    assert_eq!(fixture.open().load().unwrap().highest_node_number, 0);
 
     // Each round deposes the writer after one more of the batch's transactions.
     let mut outcomes = Vec::new();

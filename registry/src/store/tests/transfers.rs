@@ -14,7 +14,7 @@ fn of_chain(home: &TempDir, name: &str) -> Store {
     let mut store = empty(home, name).prepare().unwrap();
     let chain = ChainRef {
         id: ChainId(7),
-        genesis: Hash([7; 32]),
+        genesis_hash: Hash([7; 32]),
     };
     let record = EpochRecord::genesis(&chain, Vec::new());
     let genesis = StoredGenesis {
@@ -69,7 +69,7 @@ fn a_store_returns_with_its_later_writes_and_overwrites_no_other_chain() {
         assert!(matches!(error, StoreError::Occupied { .. }), "{error}");
     }
     transfer(&mut away, &mut first).unwrap();
-    assert_eq!(first.load().unwrap().highest_number, 9);
+    assert_eq!(first.load().unwrap().highest_node_number, 9);
     // Both ends hold the id of the move back, which must not enable the disabled one.
     assert!(away.is_moved().unwrap());
     first.check_usable().unwrap();

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use axolotl_common::{KeyPair, NodeId, tokens::TokenKey};
+use axolotl_common::{KeyPair, NodeId, tokens::TokenDerivationKey};
 use axolotl_registry::runtime::{
     Instance, InstanceExit, ListedInstance, Runtime, RuntimeChange, SpawnSpec, change_queue,
 };
@@ -86,7 +86,7 @@ pub(crate) fn options(name: &str) -> DockerOptions {
         network: format!("{name}net"),
         image: IMAGE.to_owned(),
         image_file: std::env::temp_dir().join(format!("{name}image")),
-        tokens: TokenKey::derive(&KeyPair::from_seed(&[9; 32])),
+        tokens: TokenDerivationKey::derive(&KeyPair::from_seed(&[9; 32])),
         name_prefix: name.to_owned(),
         store_id: format!("{name}store"),
         registry_url: "http://registry:9090".to_owned(),
@@ -102,15 +102,15 @@ pub(crate) fn options(name: &str) -> DockerOptions {
 pub(crate) fn spec(number: u64) -> SpawnSpec {
     SpawnSpec {
         node: NodeId::numbered(number),
-        number,
-        generation: 7,
-        leader: false,
+        node_number: number,
+        spawn_attempt: 7,
+        is_first_genesis_validator: false,
         observer: false,
-        archive: false,
+        is_archive_node: false,
         home_machine: None,
-        reserved_zone: None,
-        zones: Vec::new(),
-        release: None,
+        zone_under_maintenance: None,
+        preferred_zones: Vec::new(),
+        program_path_or_image: None,
     }
 }
 
@@ -242,7 +242,7 @@ impl Bench {
     /// Waits for the end of an instance.
     pub(crate) async fn ended(&mut self, instance: &Instance) -> InstanceExit {
         let change = self
-            .hear(|c| matches!(c, RuntimeChange::Ended { token, .. } if *token == instance.token))
+            .hear(|c| matches!(c, RuntimeChange::Ended { runtime_handle: token, .. } if *token == instance.runtime_handle))
             .await;
         match change {
             RuntimeChange::Ended { exit, .. } => exit,

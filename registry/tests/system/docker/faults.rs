@@ -87,7 +87,7 @@ async fn what_a_killed_registry_left_half_made_is_used_or_removed() {
         "{found:?}"
     );
     let instance = bench.runtime.spawn(&spec(5)).await.unwrap();
-    assert_ne!(instance.token, found.instance.token);
+    assert_ne!(instance.runtime_handle, found.instance.runtime_handle);
     assert_eq!(
         bench.containers().lines().count(),
         1,
@@ -122,16 +122,25 @@ async fn a_failed_recreation_is_not_reported_as_a_removal() {
     });
     bench.restart().await;
     bench.runtime.spawn(&spec(5)).await.unwrap_err();
-    assert_ne!(bench.found(5).await.instance.token, old.token);
+    assert_ne!(
+        bench.found(5).await.instance.runtime_handle,
+        old.runtime_handle
+    );
 
     std::fs::write(path, "a".repeat(64)).unwrap();
     let new = bench.runtime.spawn(&spec(5)).await.unwrap();
-    docker(&["rm", "-f", &new.token]);
+    docker(&["rm", "-f", &new.runtime_handle]);
     let first_removal = bench
         .hear(|c| matches!(c, RuntimeChange::Removed { .. }))
         .await;
-    let (node, token) = (new.node, new.token);
-    assert_eq!(first_removal, RuntimeChange::Removed { node, token });
+    let (node, token) = (new.node, new.runtime_handle);
+    assert_eq!(
+        first_removal,
+        RuntimeChange::Removed {
+            node,
+            runtime_handle: token
+        }
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -205,7 +214,7 @@ async fn after_an_outage_everything_is_looked_at_and_reported() {
     bench.hear(|c| *c == RuntimeChange::Relist).await;
     assert_eq!(bench.found(5).await.ended, Some(InstanceExit::Clean));
     let again = bench.runtime.spawn(&spec(5)).await.unwrap();
-    assert_eq!(again.token, instance.token);
+    assert_eq!(again.runtime_handle, instance.runtime_handle);
 }
 
 #[tokio::test(flavor = "multi_thread")]

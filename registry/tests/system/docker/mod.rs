@@ -26,7 +26,7 @@ async fn a_node_is_started_found_stopped_started_again_and_removed() {
             container: name.clone()
         }
     );
-    assert_eq!(first.generation, 7);
+    assert_eq!(first.spawn_attempt, 7);
     let rpc = first.public_rpc_url.clone().unwrap();
     assert!(rpc.starts_with("http://127.0.0.1:"), "{rpc}");
     bench
@@ -68,7 +68,10 @@ async fn a_node_is_started_found_stopped_started_again_and_removed() {
     bench.runtime.stop(&first).await.unwrap();
 
     let second = bench.runtime.spawn(&spec(5)).await.unwrap();
-    assert_eq!(second.token, first.token, "the container that was there");
+    assert_eq!(
+        second.runtime_handle, first.runtime_handle,
+        "the container that was there"
+    );
     assert_eq!(
         second.public_rpc_url, first.public_rpc_url,
         "ports are kept"
@@ -76,7 +79,7 @@ async fn a_node_is_started_found_stopped_started_again_and_removed() {
     bench.runtime.stop(&second).await.unwrap();
     let has_data = bench.runtime.remove(&node).await.unwrap();
     bench
-        .hear(|c| matches!(c, RuntimeChange::Removed { token, .. } if *token == first.token))
+        .hear(|c| matches!(c, RuntimeChange::Removed { runtime_handle: token, .. } if *token == first.runtime_handle))
         .await;
     assert_eq!((bench.containers(), has_data), (String::new(), true));
 
@@ -112,8 +115,8 @@ async fn crash_stop_kill_and_removal_are_distinguished() {
         panic!("{started:?}");
     };
     assert_eq!(
-        (found.instance.token, found.ended),
-        (instance.token.clone(), None)
+        (found.instance.runtime_handle, found.ended),
+        (instance.runtime_handle.clone(), None)
     );
     docker(&["kill", &name]);
     assert_eq!(bench.ended(&instance).await, InstanceExit::Clean);
@@ -131,12 +134,12 @@ async fn crash_stop_kill_and_removal_are_distinguished() {
     docker(&["start", &name]);
     docker(&["stop", &name]);
     bench
-        .hear(|c| matches!(c, RuntimeChange::Signalled { token, .. } if *token == instance.token))
+        .hear(|c| matches!(c, RuntimeChange::Signalled { runtime_handle: token, .. } if *token == instance.runtime_handle))
         .await;
     assert_eq!(bench.ended(&instance).await, InstanceExit::Clean);
     docker(&["rm", &name]);
     bench
-        .hear(|c| matches!(c, RuntimeChange::Removed { token, .. } if *token == instance.token))
+        .hear(|c| matches!(c, RuntimeChange::Removed { runtime_handle: token, .. } if *token == instance.runtime_handle))
         .await;
 
     // Its volume stays, and the next container is made on it.
@@ -146,7 +149,7 @@ async fn crash_stop_kill_and_removal_are_distinguished() {
         Some(InstanceExit::Crash(CrashCause::Gone))
     );
     let next = bench.runtime.spawn(&spec(5)).await.unwrap();
-    assert_ne!(next.token, instance.token);
+    assert_ne!(next.runtime_handle, instance.runtime_handle);
     assert_eq!(bench.volumes(), volumes);
 }
 
@@ -196,7 +199,7 @@ async fn containers_of_others_are_started_again_but_never_removed() {
     assert_eq!(bench.ended(&found.instance).await, InstanceExit::Clean);
     bench.runtime.remove(&NodeId::numbered(2)).await.unwrap();
     let again = bench.runtime.spawn(&spec(2)).await.unwrap();
-    assert_eq!(again.token, found.instance.token);
+    assert_eq!(again.runtime_handle, found.instance.runtime_handle);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -210,7 +213,7 @@ async fn nodes_run_one_image_until_an_operator_decides_otherwise() {
     bench.new_image();
     bench.runtime.stop(&first).await.unwrap();
     let again = bench.runtime.spawn(&spec(5)).await.unwrap();
-    assert_eq!(again.token, first.token);
+    assert_eq!(again.runtime_handle, first.runtime_handle);
     bench.runtime.spawn(&spec(6)).await.unwrap();
     assert_eq!(image("node6"), before);
     bench.runtime.stop(&again).await.unwrap();
@@ -222,7 +225,7 @@ async fn nodes_run_one_image_until_an_operator_decides_otherwise() {
     // As another release of the registry finds it: a new container on the same volume.
     std::fs::write(&bench.options.image_file, "of another release\n").unwrap();
     let second = bench.runtime.spawn(&spec(5)).await.unwrap();
-    assert_ne!(second.token, first.token);
+    assert_ne!(second.runtime_handle, first.runtime_handle);
     assert_ne!(image("node5"), before);
     assert_eq!(bench.volumes(), volumes);
     assert_eq!(bench.containers().lines().count(), 1);
@@ -243,10 +246,13 @@ async fn a_container_of_others_is_made_again_with_the_image_of_an_upgrade() {
     for (release, image) in [(Some(newer.clone()), newer), (None, before)] {
         let found = bench.found(2).await;
         bench.runtime.stop(&found.instance).await.unwrap();
-        let spec = SpawnSpec { release, ..spec(2) };
+        let spec = SpawnSpec {
+            program_path_or_image: release,
+            ..spec(2)
+        };
         let instance = bench.runtime.spawn(&spec).await.unwrap();
-        assert_ne!(instance.token, token);
-        token = instance.token;
+        assert_ne!(instance.runtime_handle, token);
+        token = instance.runtime_handle;
         assert_eq!(seen("{{.Image}}"), image);
         assert_eq!(seen("{{.Config.Env}}"), environment);
         assert_eq!(bench.containers(), name, "nothing else is left");
@@ -331,7 +337,7 @@ async fn another_store_starts_a_node_on_its_volume_and_never_removes_that() {
         "inspect",
         "-f",
         "{{range .Mounts}}{{.Name}}{{end}}",
-        &instance.token,
+        &instance.runtime_handle,
     ]);
     assert_eq!(mounted, volume);
     bench.runtime.stop(&instance).await.unwrap();
@@ -357,7 +363,7 @@ async fn a_rebuilt_image_stands_in_for_that_of_an_upgrade_and_an_older_one_does_
     bench.new_image();
     let pinned = bench.runtime.find_release(&tag).await.unwrap();
     let specs = [2, 5, 6].map(|number| SpawnSpec {
-        release: Some(pinned.clone()),
+        program_path_or_image: Some(pinned.clone()),
         ..spec(number)
     });
     bench.restart().await;
@@ -383,7 +389,7 @@ async fn a_rebuilt_image_stands_in_for_that_of_an_upgrade_and_an_older_one_does_
     for spec in &specs {
         let instance = bench.runtime.spawn(spec).await.unwrap();
         assert_eq!(
-            docker(&["inspect", "-f", "{{.Image}}", &instance.token]),
+            docker(&["inspect", "-f", "{{.Image}}", &instance.runtime_handle]),
             rebuilt
         );
     }

@@ -150,7 +150,7 @@ async fn a_successor_has_the_pool_and_the_reasons_but_not_the_old_state() -> any
                 .values()
                 .any(|node| node.state == NodeState::Stopped),
             "{:?}",
-            status.plan
+            status.planned_work
         );
         Ok(())
     })

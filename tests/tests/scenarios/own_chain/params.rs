@@ -14,7 +14,7 @@ mod system {
     use axolotl_common::{
         ChainParams, Height,
         genesis::{chain_config, dev_alloc},
-        registry_api::{ChangeReport, ParamsStatus, StatusResponse},
+        registry_api::{ParamsStatus, PendingRecordReport, StatusResponse},
     };
     use axolotl_ledger::permissions::PERMISSIONS_ADDRESS;
     use axolotl_tests::{
@@ -100,14 +100,14 @@ mod system {
                         .machine
                         .type_in(&format!("authority changes --json --rpc {node}"))
                         .await?;
-                    let changes: Vec<ChangeReport> = serde_json::from_str(&changes)?;
+                    let changes: Vec<PendingRecordReport> = serde_json::from_str(&changes)?;
                     let change = changes.last().context("none")?;
                     let code = change.waits_for.as_ref().map(|why| why.code.as_str());
                     ensure!(
                         change.params.is_some() && code == Some("approval_needed"),
                         "{change:?}"
                     );
-                    Ok((change.epoch, change.record))
+                    Ok((change.epoch, change.record_hash))
                 })
                 .await?;
             let approve = format!("authority approve {epoch} --record {record} --key");

@@ -33,8 +33,15 @@ mod system {
                     .collect::<BTreeSet<_>>()
             };
             let (validators, mut spares) = (labels(Role::Validator), labels(Role::Standby));
-            let counts = (validators.len(), status.spares.ready, status.nodes.len());
-            ensure!(counts == (4, 1, 5) && status.plan.is_empty(), "{status:?}");
+            let counts = (
+                validators.len(),
+                status.spares.ready_count,
+                status.nodes.len(),
+            );
+            ensure!(
+                counts == (4, 1, 5) && status.planned_work.is_empty(),
+                "{status:?}"
+            );
             Ok((validators, spares.pop_first().context("no standby")?))
         })
         .await

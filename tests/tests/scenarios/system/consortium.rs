@@ -70,7 +70,7 @@ impl Consortium {
                 "{}; {:?}; {:?}; {:?}",
                 voters(&status),
                 status.warnings,
-                status.plan,
+                status.planned_work,
                 status.recovery
             );
             Ok(status)
@@ -89,7 +89,7 @@ impl Consortium {
     async fn spare_is_ready(&self, owner: &str) -> anyhow::Result<()> {
         let has_one = |status: &StatusResponse| {
             let mut owners = status.owners.iter();
-            owners.any(|found| found.name.to_string() == owner && found.spares == 1)
+            owners.any(|found| found.name.to_string() == owner && found.spare_count == 1)
         };
         self.until(&format!("a spare of {owner}"), has_one)
             .await
@@ -153,7 +153,7 @@ impl Consortium {
         self.params(&format!("set gas-limit={GAS_LIMIT}"), waits)
             .await?;
         let proposed = self.status().await?.params.context("no parameters")?;
-        let record = proposed.pending.context("no proposal")?.record;
+        let record = proposed.pending.context("no proposal")?.record_hash;
         let approve = format!("axolotl owner approve {record} --key owner.key");
         self.approve("1 2", &approve).await?;
         let approved = self.status().await?.height;

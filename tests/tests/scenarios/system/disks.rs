@@ -77,7 +77,7 @@ fn complete(status: &StatusResponse) -> Vec<u64> {
     let copies = status
         .nodes
         .values()
-        .filter(|node| node.full_copy && node.is_healthy);
+        .filter(|node| node.keeps_every_block && node.is_healthy);
     let complete = copies.filter(|node| node.oldest_block == status.origin.first_block());
     complete.filter_map(|node| node.id.number()).collect()
 }
@@ -138,7 +138,7 @@ async fn outgrow_budget(mut machine: Machine, flags: &[&str]) -> anyhow::Result<
     let pruned = status
         .nodes
         .values()
-        .find(|node| !node.full_copy)
+        .find(|node| !node.keeps_every_block)
         .context("no other node")?;
     let direct = JsonRpc::new(&pruned.rpc_url, CALL)?;
     ensure!(

@@ -7,7 +7,7 @@ use anyhow::{Context, bail, ensure};
 use axolotl_common::{
     Height,
     membership::RecordKind,
-    registry_api::{MembershipResponse, StatusResponse, ZoneLoss, ZonesStatus},
+    registry_api::{MembershipResponse, StatusResponse, ZoneLossEffect, ZonesStatus},
 };
 use axolotl_tests::{limit, machines::Machines, wait};
 
@@ -38,7 +38,7 @@ async fn until(
         let status: StatusResponse = serde_json::from_str(&status)?;
         let voting = status.nodes.values().filter(|node| node.voting).count();
         let zones = status.zones.as_ref().context("no zones")?;
-        let seen = format!("{voting} vote, {zones:?}, {:?}", status.plan);
+        let seen = format!("{voting} vote, {zones:?}, {:?}", status.planned_work);
         ensure!(voting == 4 && wanted(zones), "{seen}");
         ensure!(status.height >= height, "height {}: {seen}", status.height);
         Ok(status)
@@ -47,7 +47,7 @@ async fn until(
 }
 
 /// Returns the number of validators in each zone, with what its loss means, the fullest last.
-fn losses(zones: &ZonesStatus) -> Vec<(usize, ZoneLoss)> {
+fn losses(zones: &ZonesStatus) -> Vec<(usize, ZoneLossEffect)> {
     let zones = zones.zones.iter();
     let mut losses: Vec<_> = zones.map(|z| (z.validators.len(), z.loss)).collect();
     losses.sort_by_key(|(validators, _)| *validators);
@@ -103,10 +103,10 @@ async fn the_validators_of_a_lost_machine_are_replaced_in_another_zone() -> anyh
     let mut machines = Machines::connect(&[1, 2, 3, 4, REGISTRY]).await?;
     machines.start_engines(&[1, 2, 3, 4]).await?;
     machines.start(REGISTRY, SERVE)?;
-    let each = (1, ZoneLoss::Replacement);
+    let each = (1, ZoneLossEffect::Replacement);
     let what = "a validator in each zone";
     let before = until(&machines, what, AGAIN, Height(0), |zones| {
-        zones.tolerated == 1 && losses(zones) == [each; 4]
+        zones.tolerated_zone_failures == 1 && losses(zones) == [each; 4]
     })
     .await?;
     ensure!(before.warnings.is_empty(), "{:?}", before.warnings);
@@ -114,11 +114,11 @@ async fn the_validators_of_a_lost_machine_are_replaced_in_another_zone() -> anyh
 
     let begun = Instant::now();
     machines.unplug(2).await?;
-    let larger = (2, ZoneLoss::Recovery);
+    let larger = (2, ZoneLossEffect::Recovery);
     let what = "a replacement in another zone";
     let next = before.height.next();
     let after = until(&machines, what, limit(REPLACED), next, |zones| {
-        zones.tolerated == 0 && losses(zones) == [each, each, larger]
+        zones.tolerated_zone_failures == 0 && losses(zones) == [each, each, larger]
     })
     .await?;
     println!(
@@ -131,7 +131,9 @@ async fn the_validators_of_a_lost_machine_are_replaced_in_another_zone() -> anyh
 
     // The loss of the larger of three zones leaves two of four validators: no quorum, and enough to recover it.
     let zones = after.zones.context("no zones")?.zones;
-    let fullest = zones.iter().find(|zone| zone.loss == ZoneLoss::Recovery);
+    let fullest = zones
+        .iter()
+        .find(|zone| zone.loss == ZoneLossEffect::Recovery);
     let name = fullest
         .and_then(|zone| zone.zone.as_ref())
         .map(ToString::to_string);

@@ -349,7 +349,7 @@ async fn an_image_that_cannot_run_makes_no_storm() -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
-    let plan = cluster.status().await?.plan;
+    let plan = cluster.status().await?.planned_work;
     ensure!(
         plan.iter()
             .any(|waits| waits.field("node") == Some(&"node5".into())),
@@ -374,7 +374,7 @@ async fn an_image_that_cannot_run_makes_no_storm() -> anyhow::Result<()> {
             ensure!(
                 !labels.contains(&"node4".to_owned()),
                 "{:?}",
-                cluster.status().await?.plan
+                cluster.status().await?.planned_work
             );
             Ok(labels)
         },

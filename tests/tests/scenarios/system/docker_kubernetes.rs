@@ -255,7 +255,7 @@ async fn refuse_pods(cluster: &KubernetesCluster, load: &Load) -> anyhow::Result
         .await?;
     wait::until_polling("a refused restart", AGAIN, POLL, async || {
         let nodes = cluster.status().await?.nodes.into_values();
-        let details: Vec<String> = nodes.filter_map(|node| node.detail).collect();
+        let details: Vec<String> = nodes.filter_map(|node| node.state_explanation).collect();
         ensure!(
             details.iter().any(|detail| detail.contains("failed quota")),
             "{details:?}"

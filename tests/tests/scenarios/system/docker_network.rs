@@ -51,7 +51,7 @@ async fn votes_arrive(
             let report = status.votes.iter().find(|report| report.validator == key);
             let report = report.with_context(|| format!("{observer} watches others only"))?;
             ensure!(
-                report.height > *head && report.missing_ms.is_none_or(|ms| ms < 1_000),
+                report.height > *head && report.votes_missing_for_ms.is_none_or(|ms| ms < 1_000),
                 "{observer} at {}: {report:?}",
                 status.height
             );

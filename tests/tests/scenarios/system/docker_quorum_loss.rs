@@ -271,7 +271,7 @@ async fn nothing_happens(
     wait::span(A_WHILE).await;
     let after = cluster.membership().await?;
     ensure!(
-        after.records == before.records && after.pending.is_none(),
+        after.records == before.records && after.pending_record_epoch.is_none(),
         "a record was signed: {after:?}"
     );
     let said = cluster
@@ -282,7 +282,7 @@ async fn nothing_happens(
     ensure!(said.summary.code == code, "{said:?}");
     for (label, height) in left.iter().zip(heights) {
         let node = cluster.self_status(label).await?;
-        ensure!(node.sealed.is_none(), "{label} is sealed: {node:?}");
+        ensure!(node.sealed_epoch.is_none(), "{label} is sealed: {node:?}");
         ensure!(node.height == height, "{label} was at {height}: {node:?}");
     }
     Ok(())
@@ -301,7 +301,8 @@ async fn three_of_four_stopped_need_no_recovery_when_two_are_back() -> anyhow::R
         let shown = status.recovery.context("nothing is said")?;
         let advice = shown.advice.as_ref().map(|advice| advice.code.as_str());
         ensure!(
-            (shown.survivors, shown.needed) == (1, 2) && advice == Some("bring_back"),
+            (shown.survivor_count, shown.required_survivors) == (1, 2)
+                && advice == Some("bring_back"),
             "{shown:?}"
         );
         let absent = serde_json::to_value(&gone)?;
@@ -448,7 +449,7 @@ async fn of_two_halves_only_the_one_with_the_registry_goes_on() -> anyhow::Resul
         for label in &cut_off {
             let node = cluster.self_status(label).await?;
             ensure!(
-                node.epoch < found.record.number && node.sealed.is_none(),
+                node.epoch < found.record.number && node.sealed_epoch.is_none(),
                 "{label} cannot know of it: {node:?}"
             );
         }
@@ -539,7 +540,7 @@ async fn most_counted<T>(
             shown = cluster.status() => shown?.recovery,
         };
         let shown = shown.filter(|shown| shown.epoch == epoch);
-        most = most.max(shown.map_or(0, |shown| shown.survivors));
+        most = most.max(shown.map_or(0, |shown| shown.survivor_count));
         // The pause of the poll.
         wait::span(wait::POLL).await;
     }
@@ -569,7 +570,7 @@ async fn wiped_validators_come_back_as_strangers() -> anyhow::Result<()> {
         let (most, found) = most_counted(&cluster, epoch, recovery).await?;
         ensure!(most == 2, "{most} were counted as survivors");
         let handover = found.record.handover.context("nothing is handed over")?;
-        let mut authors = handover.statements.iter().map(|s| s.statement.author);
+        let mut authors = handover.seal_statements.iter().map(|s| s.statement.author);
         ensure!(
             authors.all(|author| survivors.contains(&author)),
             "{handover:?}, the survivors are {survivors:?}"

@@ -67,9 +67,13 @@ async fn transfers(gateway: &[JsonRpc]) -> anyhow::Result<Vec<Acknowledged>> {
 /// Waits for four voters and a spare that is to stay one. A node that is being removed, or is about to get a seat, is healthy too.
 async fn wait_spare(cluster: &DockerCluster) -> anyhow::Result<NodeStatus> {
     let status = cluster.wait("a ready spare", START, |status| {
-        ensure!(status.plan.is_empty(), "planned: {:?}", status.plan);
+        ensure!(
+            status.planned_work.is_empty(),
+            "planned: {:?}",
+            status.planned_work
+        );
         let voting = status.nodes.values().filter(|node| node.voting).count();
-        let (ready, total) = (status.spares.ready, status.total_nodes);
+        let (ready, total) = (status.spares.ready_count, status.total_nodes);
         ensure!(
             (voting, ready, total) == (4, 1, 5),
             "{voting} voters and {ready} ready spares among {total} nodes"

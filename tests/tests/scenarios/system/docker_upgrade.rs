@@ -33,7 +33,7 @@ async fn upgrade(cluster: &DockerCluster, image: &str) -> anyhow::Result<(Upgrad
         least.set(least.get().min(voting));
         let upgrade = status.upgrade.as_ref().context("there is no upgrade")?;
         let is_open = upgrade.phase.is_active();
-        ensure!(!is_open, "{upgrade:?}, plan {:?}", status.plan);
+        ensure!(!is_open, "{upgrade:?}, plan {:?}", status.planned_work);
         Ok(())
     });
     let upgrade = status.await?.upgrade.context("there is no upgrade")?;
@@ -61,7 +61,7 @@ async fn an_image_reaches_every_container_or_is_taken_back_at_the_first() -> any
     image(next, "LABEL release=newer").await?;
     let (upgraded, voting) = upgrade(&cluster, next).await?;
     ensure!(
-        upgraded.phase == UpgradePhase::Completed && upgraded.upgraded == 4 && voting >= 3,
+        upgraded.phase == UpgradePhase::Completed && upgraded.upgraded_count == 4 && voting >= 3,
         "{upgraded:?}, at least {voting} voted"
     );
     let newer = docker(&["image", "inspect", "-f", "{{.Id}}", next]).await?;

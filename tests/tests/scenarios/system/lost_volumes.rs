@@ -48,7 +48,7 @@ fn rests_on_two(record: &SignedRecord, before: &Validators) -> anyhow::Result<()
     let record = &record.record;
     let handover = record.handover.as_ref().context("no recovery")?;
     let authors: BTreeSet<PublicKey> = handover
-        .statements
+        .seal_statements
         .iter()
         .map(|signed| signed.statement.author)
         .collect();
@@ -147,11 +147,11 @@ async fn two_lost_logs_of_four_are_no_survivors() -> anyhow::Result<()> {
     wait::until("two unfit nodes, and a warning", AGAIN, async || {
         for label in gone {
             let own = this.own_status(label).await?;
-            ensure!(own.unfit.is_some() && !own.voting, "{own:?}");
+            ensure!(own.unfit_reason.is_some() && !own.voting, "{own:?}");
         }
         let status: StatusResponse = this.get("/status").await?;
         let recovery = status.recovery.as_ref().context("nothing is said")?;
-        let said = recovery.survivors == 2 && recovery.summary.code == "lacking";
+        let said = recovery.survivor_count == 2 && recovery.summary.code == "lacking";
         ensure!(said, "{}", words(&status));
         Ok(())
     })
@@ -242,7 +242,7 @@ async fn a_second_process_with_one_key_is_refused() -> anyhow::Result<()> {
     ensure!(checks::highest_signed(&twin.data)? == signed);
     let status = hands.cluster.wait_healthy(4, START).await?;
     ensure!(
-        status.nodes.len() == 4 && status.plan.is_empty(),
+        status.nodes.len() == 4 && status.planned_work.is_empty(),
         "{status:?}"
     );
     hands.cluster.nothing_lost(traffic).await?;
@@ -258,14 +258,14 @@ async fn found_out(hands: &Hands, twin: &HandNode, label: &str) -> anyhow::Resul
     ];
     for url in urls {
         let own = hands.cluster.own_status_at(&url).await?;
-        if let Some(why) = own.unfit.filter(|_| !own.voting) {
+        if let Some(why) = own.unfit_reason.filter(|_| !own.voting) {
             return Ok(format!("{url} says that it is unfit: {why}"));
         }
     }
     let key = hands.cluster.key_of(label)?;
     for other in hands.cluster.labels()? {
         let own = hands.cluster.own_status(&other).await?;
-        if own.misbehaving.contains(&key) {
+        if own.equivocators.contains(&key) {
             return Ok(format!("{other} has seen two things signed in one place"));
         }
     }

@@ -11,7 +11,7 @@ use anyhow::{Context, ensure};
 use axolotl_bench::{LoadArgs, Report, fill::BlockWriter, measure};
 use axolotl_chain::Chain;
 use axolotl_client::json_rpc::JsonRpc;
-use axolotl_common::{BlockProof, Height, KeyPair, PublicKey};
+use axolotl_common::{FinalityProof, Height, KeyPair, PublicKey};
 use axolotl_ledger::BlockAttributes;
 use axolotl_storage::DataDir;
 use axolotl_tests::{
@@ -204,7 +204,7 @@ fn write_again(real: &Chain, copy: &BlockWriter, keys: &[KeyPair]) -> anyhow::Re
     for height in 1..=COMPARED {
         let stored = real.block(Height(height))?.context("no such block")?;
         let block = &stored.block;
-        let Some(BlockProof::Certificate(certificate)) = &stored.proof else {
+        let Some(FinalityProof::Certificate(certificate)) = &stored.proof else {
             anyhow::bail!("block {height} was not decided by votes");
         };
         let key_of = |(signer, _): &(PublicKey, _)| keys.get(signer).map(|key| (*key).clone());

@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use axolotl_client::json_rpc::RpcError;
 use axolotl_common::{
     membership::RecordKind,
-    registry_api::{MembershipResponse, ZoneLoss},
+    registry_api::{MembershipResponse, ZoneLossEffect},
 };
 use axolotl_tests::{
     Cluster, Timers, binaries, checks,
@@ -169,9 +169,13 @@ impl Migration {
     async fn lose_quorum(&self) -> anyhow::Result<()> {
         let lost = wait::until("a recovery to be possible", COMMAND, async || {
             let status = self.new.status().await?;
-            let losses = &status.readiness.losses;
-            let loss = losses.iter().find(|one| one.loss == ZoneLoss::Recovery);
-            let labels = &loss.with_context(|| format!("{losses:?}"))?.nodes;
+            let losses = &status.readiness.loss_forecasts;
+            let loss = losses
+                .iter()
+                .find(|one| one.loss == ZoneLossEffect::Recovery);
+            let labels = &loss
+                .with_context(|| format!("{losses:?}"))?
+                .assumed_lost_nodes;
             Ok(Vec::from_iter(
                 labels.iter().map(|label| status.nodes[label].clone()),
             ))

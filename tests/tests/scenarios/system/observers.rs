@@ -62,10 +62,14 @@ async fn observers_follow_the_reads_of_clients() -> anyhow::Result<()> {
         let resources = observers(&status)
             .into_iter()
             .filter_map(|node| node.resources);
-        let loads: Vec<ReadLoad> = resources.filter_map(|used| used.reads).collect();
+        let loads: Vec<ReadLoad> = resources.filter_map(|used| used.read_load).collect();
         let shown = &status.observers;
-        let is_grown = loads.len() == MOST && shown.healthy == MOST;
-        ensure!(is_grown, "{loads:?}, {shown:?}, plan {:?}", status.plan);
+        let is_grown = loads.len() == MOST && shown.healthy_count == MOST;
+        ensure!(
+            is_grown,
+            "{loads:?}, {shown:?}, plan {:?}",
+            status.planned_work
+        );
         Ok(loads)
     })
     .await?;

@@ -9,7 +9,7 @@ use anyhow::{Context, ensure};
 use axolotl_client::accounts::Account;
 use axolotl_common::{
     Epoch,
-    registry_api::{ChangeReport, MembershipResponse, Notice, PlanResponse, StatusResponse},
+    registry_api::{MembershipResponse, Notice, PendingRecordReport, PlanResponse, StatusResponse},
 };
 use axolotl_tests::{
     Cluster, Load, Options, binaries, checks,
@@ -112,7 +112,8 @@ async fn a_chain_heals_alone_and_grows_with_approval() -> anyhow::Result<()> {
     let changes = ["authority", "changes", "--json", "--rpc", &node];
     let this = &cluster;
     let change = wait::until("a change that waits", AGAIN, async || {
-        let changes: Vec<ChangeReport> = serde_json::from_str(&axolotl(this, &changes).await?)?;
+        let changes: Vec<PendingRecordReport> =
+            serde_json::from_str(&axolotl(this, &changes).await?)?;
         let change = changes
             .into_iter()
             .find(|change| change.waits_for.is_some());
@@ -120,7 +121,7 @@ async fn a_chain_heals_alone_and_grows_with_approval() -> anyhow::Result<()> {
     })
     .await?;
     ensure!(
-        change.gains.len() == 1 && change.loses.is_empty(),
+        change.nodes_gaining_seat.len() == 1 && change.nodes_losing_seat.is_empty(),
         "{change:?}"
     );
     wait::span(WATCHED).await;

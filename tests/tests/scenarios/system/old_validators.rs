@@ -56,7 +56,8 @@ async fn reported(hands: &Hands, labels: &[String]) -> anyhow::Result<()> {
         let back = conditions.find(|one| one.code == "former_validator_back");
 
         let is_reported = back.is_some_and(|one| {
-            one.data == Some(json!({ "nodes": labels })) && one.fails == Some(CheckLevel::Strict)
+            one.data == Some(json!({ "nodes": labels }))
+                && one.first_failing_check_level == Some(CheckLevel::Strict)
         });
         ensure!(is_reported, "{:?}", status.conditions);
         Ok(())

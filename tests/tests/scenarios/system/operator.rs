@@ -186,7 +186,7 @@ async fn daily_work(
         async || {
             let recovery = shell.status().await?.recovery.context("no recovery")?;
             ensure!(
-                recovery.survivors == 1 && recovery.advice.is_some(),
+                recovery.survivor_count == 1 && recovery.advice.is_some(),
                 "{recovery:?}"
             );
             Ok(())

@@ -99,7 +99,7 @@ async fn agree(machines: &Machines, numbers: &[u8], transfers: u32) -> anyhow::R
         let mut heads: Vec<(u8, Height, Option<Hash>)> = Vec::new();
         for number in numbers {
             let own = own(machines, *number).await?;
-            heads.push((*number, own.height, own.head));
+            heads.push((*number, own.height, own.head_hash));
         }
         let (_, height, head) = heads[0];
         let same = heads
@@ -147,7 +147,7 @@ async fn a_network_in_two_halves_goes_on_on_one_side_at_most() -> anyhow::Result
     for (number, before) in [3, 4].into_iter().zip(before) {
         let now = own(&machines, number).await?;
         ensure!(
-            (now.height, now.head, now.epoch) == (before.height, before.head, Epoch(0)),
+            (now.height, now.head_hash, now.epoch) == (before.height, before.head_hash, Epoch(0)),
             "{number} went from {before:?} to {now:?}"
         );
     }
@@ -178,7 +178,10 @@ async fn validators_that_only_the_registry_reaches_are_left_alone() -> anyhow::R
     wait::span(Duration::from_secs(20)).await;
     for number in 1..=4 {
         let own = own(&machines, number).await?;
-        ensure!(own.sealed.is_none() && own.epoch == Epoch(0), "{own:?}");
+        ensure!(
+            own.sealed_epoch.is_none() && own.epoch == Epoch(0),
+            "{own:?}"
+        );
     }
     ensure!(
         status(&machines).await?.epoch == Epoch(0),
@@ -224,7 +227,7 @@ async fn a_far_validator_keeps_its_seat_and_one_whose_votes_are_lost_does_not() 
             "after {:?}: {voting:?} vote in epoch {}: {:?}",
             begun.elapsed(),
             status.epoch,
-            status.decisions
+            status.recent_decisions
         );
         wait::span(PAUSE).await;
     }
@@ -247,7 +250,7 @@ async fn a_far_validator_keeps_its_seat_and_one_whose_votes_are_lost_does_not() 
             status.epoch == Epoch(1) && expected.iter().any(|labels| voting == labels),
             "{voting:?} vote in epoch {}; about {:?}",
             status.epoch,
-            status.plan
+            status.planned_work
         );
         Ok(())
     })
@@ -270,14 +273,19 @@ async fn a_far_validator_keeps_its_seat_and_one_whose_votes_are_lost_does_not() 
             let (status, _) = voters_after_a_block(&machines).await?;
             let mut alerts = status.warnings.iter();
             let is_raised = alerts.any(|warning| warning.code == "same_symptom");
-            ensure!(is_raised, "{:?}: {:?}", status.warnings, status.plan);
+            ensure!(
+                is_raised,
+                "{:?}: {:?}",
+                status.warnings,
+                status.planned_work
+            );
             Ok(())
         })
         .await?;
         // Longer than the time after which the first one was replaced.
         wait::span(AGAIN).await;
         let (status, _) = voters_after_a_block(&machines).await?;
-        ensure!(status.epoch == Epoch(1), "{:?}", status.decisions);
+        ensure!(status.epoch == Epoch(1), "{:?}", status.recent_decisions);
         println!(
             "MEASURED the votes of its successor are lost, too: an alert, and no other replacement"
         );
@@ -382,7 +390,7 @@ async fn distant_validators_finalise_all_of_a_load() -> anyhow::Result<()> {
             );
         }
         let status = status(&machines).await?;
-        ensure!(status.epoch == Epoch(0), "{:?}", status.decisions);
+        ensure!(status.epoch == Epoch(0), "{:?}", status.recent_decisions);
         machines.finish().await?;
     }
     Ok(())

@@ -65,7 +65,7 @@ async fn forced(cluster: &Cluster, number: Epoch) -> anyhow::Result<(SignedRecor
     let membership: MembershipResponse = cluster.get("/membership").await?;
     let chain = ChainRef {
         id: ChainId(membership.chain_id.context("no chain")?),
-        genesis: membership.genesis_hash.context("no genesis")?,
+        genesis_hash: membership.genesis_hash.context("no genesis")?,
     };
     let mut records = membership.records.into_iter();
     let record = records.find(|signed| signed.record.number == number);
@@ -92,7 +92,11 @@ async fn follows(node: &JsonRpc, epoch: Epoch, hash: &str) -> anyhow::Result<()>
 
 /// Authors of the statements that a record rests on.
 fn authors(record: &SignedRecord) -> Vec<PublicKey> {
-    let statements = record.record.handover.iter().flat_map(|h| &h.statements);
+    let statements = record
+        .record
+        .handover
+        .iter()
+        .flat_map(|h| &h.seal_statements);
     statements.map(|signed| signed.statement.author).collect()
 }
 
@@ -204,7 +208,7 @@ async fn all_accept_start(cluster: &Cluster, counter: u64) -> anyhow::Result<()>
             let stored = DataDir::record_in(&cluster.node_data(&label), "promises")?;
             let met = decode_promises(&stored.context("no promises yet")?)?.accepted_start;
             ensure!(
-                met.is_some_and(|start| start.counter == counter),
+                met.is_some_and(|start| start.start_number == counter),
                 "{label} has seen {met:?}"
             );
         }
@@ -281,7 +285,7 @@ async fn does_nothing(
     wait::span(Duration::from_secs(20)).await;
     let after: MembershipResponse = cluster.get("/membership").await?;
     ensure!(
-        after.records.len() == before.records.len() && after.pending.is_none(),
+        after.records.len() == before.records.len() && after.pending_record_epoch.is_none(),
         "a record was signed: {after:?}"
     );
     let now = cluster.node_processes();
@@ -338,7 +342,7 @@ async fn a_registry_on_an_older_store_acts_again_after_a_take_over() -> anyhow::
     wait::until("the registry to miss it", AGAIN, async || {
         let status: StatusResponse = this.get("/status").await?;
         let recovery = status.recovery.as_ref().context("nothing is said")?;
-        ensure!(recovery.survivors == 2, "{recovery:?}");
+        ensure!(recovery.survivor_count == 2, "{recovery:?}");
         Ok(())
     })
     .await?;

@@ -24,7 +24,7 @@ use anyhow::{Context, bail, ensure};
 use axolotl_client::json_rpc::{JsonRpc, quantity};
 use axolotl_common::{
     Height, NodeId, Origin,
-    registry_api::{ProposalState, RuntimeInfo, StatusResponse},
+    registry_api::{GovernanceProposalState, RuntimeInfo, StatusResponse},
 };
 use axolotl_storage::block_log::{BLOCK_LOG_OPTIONS, BlockLog};
 use axolotl_tests::{
@@ -557,14 +557,16 @@ async fn adopts_a_charter(home: &Released) -> anyhow::Result<()> {
     );
     home.shell("axolotl registry owners set-fault-model crash --config registry.toml")
         .await?;
-    let record = status().await?.proposals[0].record;
+    let record = status().await?.proposals[0].record_hash;
     let approve = format!(
         "for k in 2 3 4; do axolotl owner approve {record} --key org$k.key --rpc http://127.0.0.1:8551; done"
     );
     wait::until("the second proposal", START, || home.shell(&approve)).await?;
     wait::until("the charter", START, async || {
         let status = status().await?;
-        ensure!(has_charter(&status) && status.proposals[0].state == ProposalState::InForce);
+        ensure!(
+            has_charter(&status) && status.proposals[0].state == GovernanceProposalState::InForce
+        );
         Ok(())
     })
     .await?;

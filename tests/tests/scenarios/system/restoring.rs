@@ -132,7 +132,7 @@ pub(super) async fn voters(
             .iter()
             .all(|node| node.is_healthy && !is_among(node, gone));
         ensure!(
-            voting.len() == count && are_fit && status.plan.is_empty(),
+            voting.len() == count && are_fit && status.planned_work.is_empty(),
             "{status:?}"
         );
         Ok(voting)

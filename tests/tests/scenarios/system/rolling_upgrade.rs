@@ -38,7 +38,7 @@ async fn upgrade(
         let status: StatusResponse = cluster.get("/status").await?;
         let upgrade = status.upgrade.context("there is no upgrade")?;
         let is_open = upgrade.phase.is_active();
-        ensure!(!is_open, "{upgrade:?}, plan {:?}", status.plan);
+        ensure!(!is_open, "{upgrade:?}, plan {:?}", status.planned_work);
         Ok(upgrade)
     })
     .await
@@ -58,7 +58,7 @@ async fn a_release_reaches_every_node_or_is_taken_back_at_the_first() -> anyhow:
     let newer = newer.canonicalize()?;
     let upgraded = upgrade(&cluster, &newer, 60).await?;
     ensure!(
-        upgraded.phase == UpgradePhase::Completed && upgraded.upgraded == 4,
+        upgraded.phase == UpgradePhase::Completed && upgraded.upgraded_count == 4,
         "{upgraded:?}"
     );
 

@@ -60,7 +60,7 @@ async fn heals(cluster: &mut Cluster) -> anyhow::Result<()> {
     wait::until("a replacement", 2 * START, async || {
         let status: StatusResponse = cluster.get("/status").await?;
         ensure!(
-            status.epoch > before && status.plan.is_empty(),
+            status.epoch > before && status.planned_work.is_empty(),
             "{status:?}"
         );
         Ok(())

@@ -11,7 +11,7 @@ use alloy_primitives::TxKind;
 use anyhow::{Context, bail, ensure};
 use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
 use axolotl_common::{
-    ChainRef, Epoch, Height, KeyPair, ProcessId, PublicKey, Versions, VolumeId,
+    ChainRef, Epoch, Height, KeyPair, ProcessId, PublicKey, SupportedVersions, VolumeId,
     genesis::DEV_CHAIN_ID,
     registry_api::{RegisterRequest, Role},
     signed_request::RequestSignature,
@@ -93,7 +93,7 @@ async fn admit(cluster: &Cluster, key: &KeyPair, number: u8) -> anyhow::Result<(
     let token: Token = token.trim().parse()?;
     let request = RegisterRequest {
         node_id: None,
-        is_leader: false,
+        wants_first_seat: false,
         role: Role::Observer,
         volume_id: VolumeId([number; 16]),
         incarnation: 1,
@@ -105,7 +105,7 @@ async fn admit(cluster: &Cluster, key: &KeyPair, number: u8) -> anyhow::Result<(
         rpc_url: "http://127.0.0.1:9".to_owned(),
         version: String::new(),
         zone: None,
-        versions: Versions::default(),
+        versions: SupportedVersions::default(),
     };
     let body = serde_json::to_vec(&request)?;
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as u64;
@@ -130,7 +130,7 @@ fn status(chain: ChainRef) -> Vec<u8> {
     encode_status(PeerStatus {
         chain,
         height: Height(0),
-        head: chain.genesis,
+        head: chain.genesis_hash,
         epoch: Epoch(0),
         oldest: Height(0),
         sealed: None,
@@ -270,7 +270,7 @@ async fn hostile_peers_are_cut_off_and_the_chain_goes_on() -> anyhow::Result<()>
     let status = cluster.status().await?;
     let chain = ChainRef {
         id: status.chain_id.context("no chain")?.into(),
-        genesis: status.genesis_hash.context("no genesis")?,
+        genesis_hash: status.genesis_hash.context("no genesis")?,
     };
     let mut targets = Vec::new();
     for node in status.nodes.values() {
@@ -336,7 +336,7 @@ async fn hostile_peers_are_cut_off_and_the_chain_goes_on() -> anyhow::Result<()>
         let own = cluster
             .own_status_at(&format!("{}/status", target.http))
             .await?;
-        ensure!(own.voting && own.misbehaving.is_empty(), "{own:?}");
+        ensure!(own.voting && own.equivocators.is_empty(), "{own:?}");
     }
     for (label, process) in cluster.node_processes() {
         let peak = processes::memory(process.pid, "VmHWM:")?;

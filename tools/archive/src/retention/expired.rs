@@ -2,8 +2,8 @@
 
 use std::num::NonZeroUsize;
 
-use axolotl_chain::Timelines;
-use axolotl_common::{BlockRanges, Copies, Height};
+use axolotl_chain::TimelineAncestry;
+use axolotl_common::{BlockCopies, BlockRanges, Height};
 
 use crate::{Base, Catalog, TimelineId, catalog::PACKS};
 
@@ -21,7 +21,7 @@ impl Expired {
     ///
     /// Other live timelines lose nothing. A disowned one keeps its own blocks with their receipts,
     /// but not the restore points that it shares with this one.
-    pub fn of(catalog: &Catalog, line: &Timelines, keep: NonZeroUsize) -> Self {
+    pub fn of(catalog: &Catalog, line: &TimelineAncestry, keep: NonZeroUsize) -> Self {
         let timeline = TimelineId::from(line.current());
         let is_own = |base: &Base| base.timeline() == timeline;
         let mut old = catalog.stages(line);
@@ -31,7 +31,7 @@ impl Expired {
         }
 
         let kept = old.split_off(own[own.len() - keep.get()]);
-        let mut staying = Copies::default();
+        let mut staying = BlockCopies::default();
         staying.add(PACKS, catalog.packed(line));
         for stage in &kept {
             staying.add(&stage.base.id, stage.base.blocks());

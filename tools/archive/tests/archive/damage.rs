@@ -8,7 +8,7 @@ use std::{
 };
 
 use axolotl_archive::{Archive, ArchiveError, Catalog, Segment};
-use axolotl_chain::{Timeline, Timelines};
+use axolotl_chain::{Timeline, TimelineAncestry};
 use axolotl_common::{Hash, Height};
 use rand::{RngCore, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -83,7 +83,7 @@ pub(crate) fn filled() -> Fixture {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_base_or_segment_costs_only_the_heights_that_need_it() {
-    let (fixture, line) = (filled(), Timelines::default());
+    let (fixture, line) = (filled(), TimelineAncestry::default());
     let mut listed = fixture.catalog();
     let segments: Vec<String> = listed.segments.iter().map(Segment::name).collect();
     let snapshots = [0, 1].map(|base| listed.bases[base].name());
@@ -131,8 +131,13 @@ async fn a_lost_base_or_segment_costs_only_the_heights_that_need_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_base_outlasts_a_damaged_one_and_stands_in() {
     let fixture = filled();
-    let retain =
-        || axolotl_archive::retain(&fixture.archive, &Timelines::default(), NonZeroUsize::MIN);
+    let retain = || {
+        axolotl_archive::retain(
+            &fixture.archive,
+            &TimelineAncestry::default(),
+            NonZeroUsize::MIN,
+        )
+    };
     let newest = fixture.catalog().bases[1].name();
     with_each_damage(&fixture, &newest, "key.age", |damage| {
         assert_eq!(retain().is_ok(), damage == Damage::Missing);

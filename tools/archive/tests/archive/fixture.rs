@@ -6,7 +6,7 @@ use axolotl_archive::{
     Archive, ArchiveError, Base, Catalog, Credentials, SegmentWriter, Store, Verifier, WriteError,
 };
 use axolotl_chain::{
-    BlockFeed, BlockFeedFrame, Chain, Holdings, RawBlock, StorageOptions, Timelines,
+    BlockFeed, BlockFeedFrame, Chain, HeldBlocks, RawBlock, StorageOptions, TimelineAncestry,
 };
 use axolotl_common::Height;
 use axolotl_service::backup_url::BackupUrl;
@@ -18,8 +18,8 @@ pub(crate) const PASSWORD: &str = "correct horse";
 /// A quorum of the genesis.
 pub(crate) const VOTERS: &[u8] = &[1, 2, 3];
 
-pub(crate) fn line(chain: &Chain) -> Timelines {
-    Holdings::of(chain).unwrap().position.timelines
+pub(crate) fn line(chain: &Chain) -> TimelineAncestry {
+    HeldBlocks::of(chain).unwrap().position.timelines
 }
 
 pub(crate) fn store(path: PathBuf) -> Store {
@@ -66,7 +66,11 @@ impl Fixture {
         let directory = tempfile::tempdir().unwrap();
         let chain = open_four(directory.path(), StorageOptions::default());
         let path = directory.path().join("archive");
-        let archive = Archive::create(store(path.clone()), PASSWORD, chain.spec().chain.genesis);
+        let archive = Archive::create(
+            store(path.clone()),
+            PASSWORD,
+            chain.spec().chain.genesis_hash,
+        );
         let fixture = Self {
             archive: Arc::new(archive.unwrap()),
             chain,
@@ -156,7 +160,7 @@ impl Fixture {
         for blocks in self.archive.blocks(&route) {
             chain.importer().replay(&blocks.unwrap()).unwrap();
         }
-        assert_eq!(Holdings::of(&chain).unwrap().position, position);
+        assert_eq!(HeldBlocks::of(&chain).unwrap().position, position);
         for height in (1..=to).map(Height) {
             let [restored, expected] = [&chain, original].map(|chain| {
                 let hash = chain.block(height).unwrap().unwrap().hash;

@@ -7,7 +7,7 @@ use axolotl_archive::{
     read_pack, record_packs, retain,
 };
 use axolotl_chain::{
-    BlockFeed, BlockFeedFrame, BlockResults, Chain, FollowFault, RawBlock, UnverifiedBlock,
+    BlockFeed, BlockFeedFrame, BlockResults, Chain, EpochFollowFault, RawBlock, UnverifiedBlock,
 };
 use axolotl_common::{BlockRanges, Height};
 
@@ -254,21 +254,24 @@ async fn other_receipts_are_not_packed() {
         Height(3)..=Height(4),
     );
     let mut altered = blocks[0].1.clone().unwrap();
-    altered.receipts.pop().expect("the block has receipts");
-    for receipts in [altered.receipts, Vec::new()] {
+    altered
+        .encoded_receipts
+        .pop()
+        .expect("the block has receipts");
+    for receipts in [altered.encoded_receipts, Vec::new()] {
         let error = writer
             .take(
                 blocks[0].0.clone(),
                 Some(BlockResults {
-                    receipts,
-                    failures: None,
+                    encoded_receipts: receipts,
+                    encoded_revert_reasons: None,
                 }),
             )
             .unwrap_err();
         assert!(
             matches!(
                 error,
-                WriteError::Unproven(FollowFault::ReceiptsMismatch(Height(3)))
+                WriteError::Unproven(EpochFollowFault::ReceiptsMismatch(Height(3)))
             ),
             "{error}"
         );

@@ -5,7 +5,7 @@ use std::{fs, num::NonZeroUsize};
 use axolotl_archive::{
     ArchiveError, Damage, Finding, Hole, Scrub, Segment, SegmentWriter, WriteError,
 };
-use axolotl_chain::{Timeline, Timelines};
+use axolotl_chain::{Timeline, TimelineAncestry};
 use axolotl_common::{Hash, Height};
 
 use crate::{
@@ -140,8 +140,12 @@ async fn a_damaged_base_does_not_count_and_goes_only_when_its_blocks_have_a_copy
             (found.damage, found.lost_from),
             (Damage::Base(base.clone().into()), lost_from)
         );
-        axolotl_archive::retain(&fixture.archive, &Timelines::default(), NonZeroUsize::MIN)
-            .unwrap();
+        axolotl_archive::retain(
+            &fixture.archive,
+            &TimelineAncestry::default(),
+            NonZeroUsize::MIN,
+        )
+        .unwrap();
         assert!(fixture.path.join(bases[0].name()).exists());
     }
     assert!(!discard() && fixture.path.join(bases[1].name()).exists());

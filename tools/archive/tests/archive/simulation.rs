@@ -13,7 +13,7 @@ use std::{
 };
 
 use axolotl_archive::{Base, Catalog, Expired, Manifest, Pack, Segment};
-use axolotl_chain::{Holdings, Position, Timeline, Timelines};
+use axolotl_chain::{ChainEndSummary, HeldBlocks, Timeline, TimelineAncestry};
 use axolotl_common::{BlockRanges, Epoch, Hash, Height, origin::MAX_ORIGIN};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -75,7 +75,7 @@ fn site_of(hash: Hash) -> usize {
 
 /// The original site, or a restored one. None ever stops.
 struct Site {
-    line: Timelines,
+    line: TimelineAncestry,
     origin: u64,
     /// The site that decided each block, from the origin on.
     blocks: Vec<usize>,
@@ -89,7 +89,7 @@ struct Site {
 impl Site {
     fn original(origin: u64) -> Self {
         Self {
-            line: Timelines::default(),
+            line: TimelineAncestry::default(),
             origin,
             blocks: vec![0, 0],
             is_disowned: false,
@@ -138,7 +138,7 @@ impl World {
                 .line
                 .0
                 .iter()
-                .any(|timeline| site_of(timeline.record) == source);
+                .any(|timeline| site_of(timeline.first_record_hash) == source);
         descends && site.author(height) == self.sites[source].author(height)
     }
 
@@ -352,8 +352,8 @@ impl World {
 
     fn take_base(&mut self, index: usize, taken: u64, is_pruned: bool) {
         let site = &self.sites[index];
-        let position = Position {
-            genesis: hash_of(0),
+        let position = ChainEndSummary {
+            genesis_hash: hash_of(0),
             timelines: site.line.clone(),
             height: Height(site.head()),
             hash: hash_of(index),
@@ -361,8 +361,8 @@ impl World {
             epoch: site.line.current().epoch,
             validators: Vec::new(),
             quorum: 0,
-            fewest_survivors: 0,
-            generation: 0,
+            min_survivors_for_recovery: 0,
+            authority_generation: 0,
             ownership: None,
         };
         let oldest_block = Height(match (is_pruned, self.random.random_bool(0.5)) {
@@ -373,7 +373,7 @@ impl World {
         let base = Base {
             id: taken.to_string(),
             taken,
-            holdings: Holdings {
+            holdings: HeldBlocks {
                 oldest_block,
                 position,
             },
@@ -397,14 +397,14 @@ impl World {
         // A snapshot may hold the record above its block.
         let reach = height + u64::from(self.random.random_bool(0.5));
         let mut line = parent.line.clone();
-        line.0.retain(|timeline| timeline.first.0 <= reach);
+        line.0.retain(|timeline| timeline.first_height.0 <= reach);
         let highest = self.sites[self.sites.len() - 1].line.current().epoch;
         let is_fresh = line.current().epoch == highest || self.random.random_bool(0.8);
         line.0.push(Timeline {
             epoch: Epoch(highest.0 + u64::from(is_fresh)),
-            record: hash_of(self.sites.len()),
-            first: Height(height + 1),
-            adopts: None,
+            first_record_hash: hash_of(self.sites.len()),
+            first_height: Height(height + 1),
+            adopted_block_hash: None,
         });
         let origin = parent.origin;
         let blocks = parent.blocks[..=(height - origin) as usize].to_vec();
@@ -430,9 +430,9 @@ impl World {
                 let later = seen
                     .packs
                     .iter()
-                    .filter(|Pack(pack)| pack.last >= line.current().first);
+                    .filter(|Pack(pack)| pack.last >= line.current().first_height);
                 let own = later.map(|Pack(pack)| {
-                    Pack(self.segment(site, line.current().first.0.max(first), pack.last.0))
+                    Pack(self.segment(site, line.current().first_height.0.max(first), pack.last.0))
                 });
                 seen.packs.extend(Vec::from_iter(own));
             }
@@ -443,8 +443,11 @@ impl World {
                 .iter_mut()
                 .for_each(|base| base.holdings.oldest_block = Height(first)),
             Mutant::ExpiresAcrossGaps => {
-                seen.segments
-                    .push(self.segment(site, line.current().first.0, first + 1_000));
+                seen.segments.push(self.segment(
+                    site,
+                    line.current().first_height.0,
+                    first + 1_000,
+                ));
             }
             Mutant::ExpiresBelowLaterTimeline => {
                 seen.bases = self.bases(site);
@@ -723,7 +726,7 @@ fn a_later_timeline_with_only_a_pack_stops_retention() {
     let mut world = with_two_bases();
     world.restore(0);
     assert_eq!(world.expired(0, 1, 9).bases.len(), 1);
-    let first = world.sites[1].line.current().first.0;
+    let first = world.sites[1].line.current().first_height.0;
     let pack = Pack(world.segment(1, first, first));
     world.catalog.packs.push(pack);
     assert_eq!(world.expired(0, 1, 9), Expired::default());
@@ -735,7 +738,7 @@ fn a_disowned_timeline_keeps_only_the_state_that_its_blocks_need() {
     world.catalog.packs.push(Pack(world.segment(0, 1, 9)));
     world.catalog.segments = vec![world.segment(0, 2, 3), world.segment(0, 4, 9)];
     world.restore(0);
-    world.sites[1].line.0[0].first = Height(4);
+    world.sites[1].line.0[0].first_height = Height(4);
     world.sites[1].blocks = vec![0, 0, 0, 0, 1, 1];
     world.catalog.segments.push(world.segment(1, 4, 5));
     assert_eq!(world.expired(0, 1, 9), Expired::default());
@@ -757,7 +760,7 @@ fn a_lost_segment_between_two_bases_is_a_break_although_a_pack_has_its_blocks() 
     let mut world = with_two_bases();
     world.catalog.packs.push(Pack(world.segment(0, 1, 9)));
     world.catalog.segments = vec![world.segment(0, 2, 3), world.segment(0, 6, 9)];
-    let breaks = world.catalog.breaks(&Timelines::default());
+    let breaks = world.catalog.breaks(&TimelineAncestry::default());
     assert_eq!(breaks, [(Height(3), Height(9))]);
 }
 

@@ -3,9 +3,10 @@
 use std::{fs, num::NonZeroUsize};
 
 use axolotl_archive::{ArchiveError, FrontierWatch, WriteError};
-use axolotl_chain::{Chain, FollowFault, RawBlock};
+use axolotl_chain::{Chain, EpochFollowFault, RawBlock};
 use axolotl_common::{
-    BlockProof, Epoch, EpochRecord, Hash, Height, membership::RecordKind, recovery::restart_record,
+    Epoch, EpochRecord, FinalityProof, Hash, Height, membership::RecordKind,
+    recovery::restart_record,
 };
 use axolotl_ledger::{ExecutedBlock, block::encode_record};
 
@@ -40,7 +41,7 @@ pub(crate) fn grow_through_every_record(chain: &Chain, has_certificate_of_6: boo
     let planned = EpochRecord {
         number: Epoch(2),
         kind: RecordKind::Planned,
-        succeeds: in_force(),
+        predecessor_hash: in_force(),
         members: [1, 2, 3, 7].map(member).to_vec(),
         base_height: Height(3),
         expiry_height: Some(Height(50)),
@@ -237,10 +238,10 @@ async fn only_the_next_final_block_is_stored() {
     let mut writer = fixture.writer(chain);
     stream(&mut writer, chain, 3).unwrap();
 
-    let mut offer = |proof: BlockProof| {
+    let mut offer = |proof: FinalityProof| {
         writer
             .take(RawBlock {
-                records: Vec::new(),
+                epoch_records: Vec::new(),
                 block: forged.bytes.clone(),
                 proof,
             })
@@ -249,13 +250,19 @@ async fn only_the_next_final_block_is_stored() {
     for voters in [&[1, 2][..], &[1, 2, 2], &[1, 2, 9]] {
         let error = offer(decided(other, &forged, voters).into());
         assert!(
-            matches!(error, WriteError::Unproven(FollowFault::Certificate { .. })),
+            matches!(
+                error,
+                WriteError::Unproven(EpochFollowFault::Certificate { .. })
+            ),
             "{error}"
         );
     }
     let error = offer(feed(chain, Height(4)).remove(0).proof);
     assert!(
-        matches!(error, WriteError::Unproven(FollowFault::ProofMismatch(_))),
+        matches!(
+            error,
+            WriteError::Unproven(EpochFollowFault::ProofMismatch(_))
+        ),
         "{error}"
     );
     let error = writer.take(feed(chain, Height(5)).remove(0)).unwrap_err();

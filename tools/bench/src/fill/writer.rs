@@ -66,7 +66,7 @@ impl BlockWriter {
         let record = EpochRecord {
             number: Epoch(tip.validators.epoch().0 + 1),
             kind: RecordKind::Planned,
-            succeeds: tip.validators.record_hash(),
+            predecessor_hash: tip.validators.record_hash(),
             members: tip.validators.members().to_vec(),
             base_height: tip.height(),
             expiry_height: None,

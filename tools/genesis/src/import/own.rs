@@ -136,7 +136,7 @@ impl SystemAccounts {
             "the dump has forks or parameters that this release does not know; import it with a newer one"
         );
         for (name, height) in [
-            ("fork", forks.next.map(|next| next.height)),
+            ("fork", forks.next_activation.map(|next| next.height)),
             ("parameters", schedule.next.map(|next| next.height)),
         ] {
             let Some(height) = height else { continue };
@@ -159,7 +159,7 @@ impl SystemAccounts {
             changes.push(("config.osakaTime", json!(0)));
         }
         // A template may not have roles without enforcing them.
-        if self.has_roles || params.permissions {
+        if self.has_roles || params.requires_account_roles {
             changes.push(("axolotl.permissions", json!(true)));
         }
         for (field, value) in changes {
@@ -187,7 +187,7 @@ fn fields_of(params: &ChainParams) -> [(&'static str, Value); 10] {
         empty_block_interval_ms,
         fee_recipient,
         block_reward,
-        permissions: _,
+        requires_account_roles: _,
         short_signatures: _,
     } = *params;
     [

@@ -7,7 +7,8 @@ use std::{cmp::Reverse, ops::RangeInclusive};
 use alloy_primitives::U256;
 use axolotl_common::{
     genesis::{
-        DEFAULT_BASE_FEE_FLOOR, DEFAULT_MAX_BLOCK_BYTES, MAX_IDLE_INTERVAL_MS, Timing, chain_config,
+        ConsensusTiming, DEFAULT_BASE_FEE_FLOOR, DEFAULT_MAX_BLOCK_BYTES, MAX_IDLE_INTERVAL_MS,
+        chain_config,
     },
     limits::{
         BlockLimits, DEFAULT_GAS_LIMIT, DEFAULT_MAX_LOG_BYTES, MAX_CODE_BYTES_RANGE,
@@ -506,7 +507,7 @@ impl Translator {
             );
         }
         let longest = period_ms.max(MAX_IDLE_INTERVAL_MS);
-        let usual = period_ms.max(Timing::default().empty_block_interval_ms);
+        let usual = period_ms.max(ConsensusTiming::default().empty_block_interval_ms);
         let empty = self.take(&["emptyblockperiodseconds", "xemptyblockperiodseconds"]);
         let switch = self.take(&["createemptyblocks"]);
         let never = switch.as_ref().map(Field::switch).transpose()? == Some(false);

@@ -5,7 +5,7 @@ use super::*;
 fn chain(genesis: u8) -> ChainRef {
     ChainRef {
         id: ChainId(7),
-        genesis: Hash([genesis; 32]),
+        genesis_hash: Hash([genesis; 32]),
     }
 }
 

@@ -1,6 +1,6 @@
 use axolotl_common::{
     Epoch, Hash, KeyPair, Member, NodeId, ParamsSchedule, QuorumRule, VolumeId,
-    genesis::Timing,
+    genesis::ConsensusTiming,
     params::{ParamsRequest, ParamsUpdate},
 };
 
@@ -8,7 +8,7 @@ use super::*;
 
 const CHAIN: ChainRef = ChainRef {
     id: ChainId(7),
-    genesis: Hash([7; 32]),
+    genesis_hash: Hash([7; 32]),
 };
 
 fn floor(wei: u64) -> RecordKind {
@@ -22,7 +22,7 @@ fn floor(wei: u64) -> RecordKind {
     })))
 }
 
-fn report() -> ChangeReport {
+fn report() -> PendingRecordReport {
     let key = KeyPair::from_seed(&[1; 32]);
     let member = Member {
         node_id: NodeId::numbered(1),
@@ -34,19 +34,19 @@ fn report() -> ChangeReport {
     let record = EpochRecord {
         number: Epoch(1),
         kind: floor(18_000_000_000_000_000_000),
-        succeeds: old.record_hash(),
+        predecessor_hash: old.record_hash(),
         ..predecessor.clone()
     };
     let signed = record.sign(&CHAIN, &key);
-    let mut report = ChangeReport::new(&signed, signed.record.hash(&CHAIN), &old, None);
+    let mut report = PendingRecordReport::new(&signed, signed.record.hash(&CHAIN), &old, None);
     report.review = Some(Box::new(RecordReview {
         chain_id: 7,
-        genesis_hash: CHAIN.genesis,
+        genesis_hash: CHAIN.genesis_hash,
         signed,
         predecessor,
         params: ParamsSchedule::default(),
         quorum_rule: old.rule(),
-        timing: Timing::default(),
+        timing: ConsensusTiming::default(),
         offline_keys: None,
     }));
     report
@@ -54,7 +54,7 @@ fn report() -> ChangeReport {
 
 #[test]
 fn values_come_from_the_record_whatever_the_node_claims() {
-    let claimed = ChangeReport {
+    let claimed = PendingRecordReport {
         params: floor(1).params().cloned(),
         ..report()
     };
@@ -66,7 +66,8 @@ fn values_come_from_the_record_whatever_the_node_claims() {
     );
     assert!(text.contains("at least 378000 ether"), "{text}");
     assert_eq!(
-        serde_json::from_str::<ChangeReport>(&serde_json::to_string(&reviewed).unwrap()).unwrap(),
+        serde_json::from_str::<PendingRecordReport>(&serde_json::to_string(&reviewed).unwrap())
+            .unwrap(),
         report()
     );
 }
@@ -89,7 +90,7 @@ fn a_record_that_does_not_match_its_hash_is_refused() {
         );
     }
     assert!(
-        Reviewed::try_from(ChangeReport {
+        Reviewed::try_from(PendingRecordReport {
             review: None,
             ..report()
         })

@@ -26,11 +26,11 @@ fn a_number_gets_one_record_in_any_form_and_a_bare_digest_nothing() {
     let signs = |bytes: &[u8]| signature(&args, bytes).is_ok();
     let chain = ChainRef {
         id: ChainId(7),
-        genesis: Hash([7; 32]),
+        genesis_hash: Hash([7; 32]),
     };
     let record = |number, content| EpochRecord {
         number: Epoch(number),
-        succeeds: Hash([content; 32]),
+        predecessor_hash: Hash([content; 32]),
         ..EpochRecord::genesis(&chain, Vec::new())
     };
     let forms = [SignatureForm::Long, SignatureForm::Short];

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroUsize;
 
-use axolotl_common::{BlockRanges, Copies};
+use axolotl_common::{BlockCopies, BlockRanges};
 
 use crate::backup::single::Manifest;
 
@@ -47,7 +47,8 @@ impl Retention {
         let mut surplus = Vec::new();
         for (index, old) in others.iter().enumerate().skip(self.keep.get() - 1).rev() {
             let own_copy = std::mem::take(&mut kept[index]);
-            let copies: Copies<usize> = kept.iter().chain(&in_new).cloned().enumerate().collect();
+            let copies: BlockCopies<usize> =
+                kept.iter().chain(&in_new).cloned().enumerate().collect();
             let last_copies = copies.missing(&blocks_on_line(old).unwrap_or_else(|| old.blocks()));
 
             // A backup of the state alone is not meant to keep blocks.

@@ -251,18 +251,18 @@ fn clock() {
 #[test]
 fn peers() {
     let finding = after("peers", |facts| {
-        node(facts).reachable.clear();
-        node(facts).peers = 0;
+        node(facts).reachable_peers.clear();
+        node(facts).peer_count = 0;
     });
     expect(&finding, CheckResult::Fail, "1 of 4 validators");
-    let finding = after("peers", |facts| node(facts).reachable.truncate(2));
+    let finding = after("peers", |facts| node(facts).reachable_peers.truncate(2));
     expect(&finding, CheckResult::Warn, "3 of 4 validators");
     let finding = after("peers", |facts| node(facts).syncing = true);
     expect(&finding, CheckResult::Warn, "fetching blocks");
     // An observer counts for nothing itself.
     let finding = after("peers", |facts| {
         node(facts).public_key = key(9);
-        node(facts).reachable.truncate(2);
+        node(facts).reachable_peers.truncate(2);
     });
     expect(&finding, CheckResult::Fail, "2 of 4 validators");
 }
@@ -270,7 +270,7 @@ fn peers() {
 #[test]
 fn vote() {
     let finding = after("vote", |facts| {
-        node(facts).unfit = Some(Notice::new(
+        node(facts).unfit_reason = Some(Notice::new(
             "unfit_missing_log",
             "the consensus log is missing",
         ));
@@ -284,7 +284,7 @@ fn vote() {
     );
     let finding = after("vote", |facts| {
         facts.registry = None;
-        node(facts).unfit = Some(Notice::new(
+        node(facts).unfit_reason = Some(Notice::new(
             "unfit_damaged_log",
             "the consensus log is damaged",
         ));

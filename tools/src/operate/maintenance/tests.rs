@@ -16,9 +16,9 @@ fn only_its_own_ready_zone_may_be_switched_off() {
         let found = shown.map(|(zone, phase)| MaintenanceStatus {
             zone: zone.parse().unwrap(),
             phase,
-            until: String::new(),
+            expires_at: String::new(),
             nodes: Vec::new(),
-            waiting: None,
+            waits_for: None,
         });
         assert_eq!(beginning(&own, found.as_ref()).stage, begin, "{shown:?}");
         assert_eq!(ending(&own, found.as_ref()).stage, end, "{shown:?}");

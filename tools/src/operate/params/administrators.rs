@@ -3,7 +3,7 @@
 use alloy_primitives::{Address, U256};
 use anyhow::Context;
 use axolotl_client::options::{EndpointArgs, RpcTokenArgs};
-use axolotl_common::{params::Administrators, registry_api::StatusResponse};
+use axolotl_common::{params::AdministratorChanges, registry_api::StatusResponse};
 use axolotl_ledger::permissions::PERMISSIONS_ADDRESS;
 use axolotl_settings::{Role, Sources};
 use serde_json::json;
@@ -16,12 +16,12 @@ use crate::{
 /// Confirms switching permissions on, and any administrator that has never sent a transaction, or is to lose a role that it lacks.
 pub(super) async fn confirm(
     operation: &Operation<'_>,
-    roles: &Administrators,
+    roles: &AdministratorChanges,
     sources: &Sources,
 ) -> anyhow::Result<()> {
     let status = operation.registry.status().await?;
     let mut lines = Vec::new();
-    if !super::of(&status)?.in_force.permissions {
+    if !super::of(&status)?.in_force.requires_account_roles {
         lines.push(format!(
             "This switches permissions on permanently. Only the administrators ({roles}), and accounts to which they give a role, can \
              then send transactions. Without owners or offline keys, nobody else can ever replace them."
@@ -43,7 +43,7 @@ pub(super) async fn confirm(
 async fn doubts(
     target: &Target,
     status: &StatusResponse,
-    roles: &Administrators,
+    roles: &AdministratorChanges,
     sources: &Sources,
 ) -> anyhow::Result<Vec<String>> {
     let setting = |name| sources.get(Role::Client, name).map(|value| value.text);

@@ -5,7 +5,7 @@ mod tests;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use axolotl_common::params::{
-    AccountAddress, Administrators, FeeMultiple, Param, ParamsUpdate, Wei,
+    AccountAddress, AdministratorChanges, MaxBaseFeeMultiple, Param, ParamsUpdate, Wei,
 };
 use axolotl_ledger::{amount::Amount, params::typed_address};
 use axolotl_service::user_file::value;
@@ -60,7 +60,7 @@ fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result
         }
         Param::MaxBaseFeeMultiple => {
             update.max_base_fee_multiple =
-                Some(text.parse::<FeeMultiple>()?.0.map_or(0, u64::from));
+                Some(text.parse::<MaxBaseFeeMultiple>()?.0.map_or(0, u64::from));
         }
         Param::MinBlockInterval => update.min_block_interval_ms = Some(milliseconds()?),
         Param::EmptyBlockInterval => update.empty_block_interval_ms = Some(milliseconds()?),
@@ -82,7 +82,7 @@ fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result
         Param::Permissions => {
             let advice = "name the administrators, separated by commas. Permissions cannot be switched off, but an administrator can give \
                           every account a role";
-            let mut roles = Administrators::default();
+            let mut roles = AdministratorChanges::default();
             for account in text.split(',').map(str::trim) {
                 match account.strip_prefix('-') {
                     Some(account) => roles.revoke.push(typed_address(account).context(advice)?),

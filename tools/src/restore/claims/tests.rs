@@ -8,39 +8,43 @@ fn put(file: &Path) {
 #[test]
 fn publishing_requires_empty_claims_and_leaves_no_work_files() {
     let mounts = tempfile::tempdir().unwrap();
-    let claims = MountedClaims::under(mounts.path());
-    let [node, registry] = ["node", "registry"].map(|name| claims.node.join(WORK).join(name));
+    let claims = MountedVolumeClaims::under(mounts.path());
+    let [node, registry] =
+        ["node", "registry"].map(|name| claims.node_volume_dir.join(WORK).join(name));
     put(&node.join("node.key"));
     put(&registry.join("store/db"));
-    put(&claims.registry.join("lost+found/1"));
-    put(&claims.registry.join(WORK).join("interrupted"));
+    put(&claims.registry_volume_dir.join("lost+found/1"));
+    put(&claims.registry_volume_dir.join(WORK).join("interrupted"));
 
-    for claim in [&claims.node, &claims.registry] {
+    for claim in [&claims.node_volume_dir, &claims.registry_volume_dir] {
         put(&claim.join("old"));
         assert!(claims.publish(&node, &registry).is_err());
         fs::remove_file(claim.join("old")).unwrap();
     }
 
     claims.publish(&node, &registry).unwrap();
-    assert_eq!(names_in(&claims.node).unwrap(), ["node.key"]);
-    assert_eq!(names_in(&claims.registry).unwrap().len(), 2);
-    assert_eq!(fs::read(claims.registry.join("store/db")).unwrap(), b"data");
+    assert_eq!(names_in(&claims.node_volume_dir).unwrap(), ["node.key"]);
+    assert_eq!(names_in(&claims.registry_volume_dir).unwrap().len(), 2);
+    assert_eq!(
+        fs::read(claims.registry_volume_dir.join("store/db")).unwrap(),
+        b"data"
+    );
 }
 
 #[test]
 fn an_interrupted_move_returns_the_validator_to_staging() {
     let mounts = tempfile::tempdir().unwrap();
-    let claims = MountedClaims::under(mounts.path());
-    let staged = claims.node.join(WORK).join("data");
+    let claims = MountedVolumeClaims::under(mounts.path());
+    let staged = claims.node_volume_dir.join(WORK).join("data");
     fs::create_dir_all(&staged).unwrap();
-    fs::create_dir_all(&claims.registry).unwrap();
-    fs::write(claims.node.join("node.key"), "key").unwrap();
-    fs::write(claims.registry.join("appointment.json"), "{}").unwrap();
+    fs::create_dir_all(&claims.registry_volume_dir).unwrap();
+    fs::write(claims.node_volume_dir.join("node.key"), "key").unwrap();
+    fs::write(claims.registry_volume_dir.join("appointment.json"), "{}").unwrap();
     // No move has started, so these files are not the restore's.
     claims.roll_back(&staged).unwrap();
     claims.check_empty().unwrap_err();
 
-    fs::create_dir_all(store::directory(&claims.registry.join(WORK))).unwrap();
+    fs::create_dir_all(store::directory(&claims.registry_volume_dir.join(WORK))).unwrap();
     claims.roll_back(&staged).unwrap();
     claims.check_empty().unwrap();
     assert_eq!(fs::read(staged.join("node.key")).unwrap(), b"key");

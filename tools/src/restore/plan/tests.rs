@@ -3,16 +3,16 @@
 //! In each world a forced recovery above block 1 left validators 1 to 4, of which 2, 3 and 4 voted for the last block. Node 5
 //! is a spare, unless that block gives it the seat of 4.
 
-use axolotl_chain::{Holdings, Timeline, Timelines};
+use axolotl_chain::{HeldBlocks, Timeline, TimelineAncestry};
 use axolotl_common::{
     Hash, Member, NodeId, Origin, PublicKey, Signature, VolumeId,
     membership::MAX_EPOCH_STEP,
-    owners::{Charter, Owner, Ownership, Revocation},
+    owners::{Owner, OwnersCharter, Ownership, Revocation},
 };
 
 use self::Fate::{Abandoned, Behind, Elsewhere, Head, Lost, NoVotes, Old};
 use super::{
-    Procedure::{ForcedRecovery, Recovery, Restart, Start, TakeOver},
+    RestoreProcedure::{ForcedRecovery, Recovery, Restart, Start, TakeOver},
     *,
 };
 use crate::snapshot::{
@@ -66,38 +66,38 @@ fn seats(height: u64, moves_seat: bool) -> [u8; 4] {
     [1, 2, 3, 4 + u8::from(moves_seat && height == LAST)]
 }
 
-fn position(height: u64, moves_seat: bool) -> Position {
+fn position(height: u64, moves_seat: bool) -> ChainEndSummary {
     let forced = Timeline {
         epoch: Epoch(10),
-        record: Hash([1; 32]),
-        first: Height(2),
-        adopts: None,
+        first_record_hash: Hash([1; 32]),
+        first_height: Height(2),
+        adopted_block_hash: None,
     };
-    Position {
-        genesis: Hash([0; 32]),
-        timelines: Timelines(vec![forced]),
+    ChainEndSummary {
+        genesis_hash: Hash([0; 32]),
+        timelines: TimelineAncestry(vec![forced]),
         height: Height(height),
         hash: Hash([height as u8; 32]),
         timestamp: height,
         epoch: Epoch(10 + u64::from(moves_seat && height == LAST)),
         validators: seats(height, moves_seat).map(member).into(),
         quorum: 3,
-        fewest_survivors: 2,
-        generation: 0,
+        min_survivors_for_recovery: 2,
+        authority_generation: 0,
         ownership: None,
     }
 }
 
-fn in_epoch(epoch: u64) -> Position {
-    Position {
+fn in_epoch(epoch: u64) -> ChainEndSummary {
+    ChainEndSummary {
         epoch: Epoch(epoch),
         ..position(LAST, false)
     }
 }
 
-fn abandoned() -> Position {
-    Position {
-        timelines: Timelines::default(),
+fn abandoned() -> ChainEndSummary {
+    ChainEndSummary {
+        timelines: TimelineAncestry::default(),
         height: Height(LAST + 4),
         ..in_epoch(20)
     }
@@ -119,7 +119,7 @@ fn disks_of(fates: &[Fate], moves_seat: bool) -> Vec<SurvivingDisk> {
                 volume_id,
                 public_key,
             },
-            holdings: Holdings {
+            holdings: HeldBlocks {
                 oldest_block: Height(1),
                 position,
             },
@@ -131,7 +131,7 @@ fn disks_of(fates: &[Fate], moves_seat: bool) -> Vec<SurvivingDisk> {
             appointment: None,
         };
         SurvivingDisk {
-            name: node.to_string(),
+            label_or_path: node.to_string(),
             is_in_site: fate != Elsewhere,
             flaw: None,
             state,
@@ -145,14 +145,14 @@ fn disks_of(fates: &[Fate], moves_seat: bool) -> Vec<SurvivingDisk> {
 }
 
 /// Chooses beside an archive that has the last block.
-fn chosen(disks: &[SurvivingDisk], has_registry: bool) -> Procedure {
+fn chosen(disks: &[SurvivingDisk], has_registry: bool) -> RestoreProcedure {
     choose(disks, &position(LAST, false), Height(LAST), has_registry)
 }
 
 #[test]
 fn the_procedure_depends_on_the_surviving_disks_and_the_registry() {
     // With the registry, and without.
-    let table: &[(&[Fate], [Procedure; 2])] = &[
+    let table: &[(&[Fate], [RestoreProcedure; 2])] = &[
         (&[Head, Head, Head, Head], [Start, TakeOver]),
         (&[Old, Behind, Head], [Start, TakeOver]),
         // They are indistinguishable from copies made a block earlier.
@@ -211,7 +211,7 @@ fn copies_rank_by_timeline_then_height_then_epoch() {
 #[test]
 fn a_restart_from_below_a_governance_change_is_refused() {
     let owner = Owner::new("acme".parse().unwrap(), PublicKey([7; 32]));
-    let owned = |owner: &Owner, charter: Option<Charter>| Position {
+    let owned = |owner: &Owner, charter: Option<OwnersCharter>| ChainEndSummary {
         ownership: Some(Ownership {
             owners: vec![owner.clone()],
             seats: Vec::new(),
@@ -221,7 +221,7 @@ fn a_restart_from_below_a_governance_change_is_refused() {
     };
     let (base, mut rotated, mut revoking) = (owned(&owner, None), owner.clone(), owner.clone());
     rotated.key = PublicKey([8; 32]);
-    revoking.revoked.push(Revocation {
+    revoking.node_revocations.push(Revocation {
         owner: owner.key,
         node: member(1).public_key,
         signature: Signature([0; 64]),
@@ -230,11 +230,11 @@ fn a_restart_from_below_a_governance_change_is_refused() {
         (&in_epoch(10), base.clone()),
         (&base, owned(&rotated, None)),
         (&base, owned(&revoking, None)),
-        (&base, owned(&owner, Some(Charter::default()))),
+        (&base, owned(&owner, Some(OwnersCharter::default()))),
         (
             &base,
-            Position {
-                generation: 1,
+            ChainEndSummary {
+                authority_generation: 1,
                 ..base.clone()
             },
         ),
@@ -332,7 +332,7 @@ impl World {
     }
 
     /// Plans as the survey does.
-    fn plan(&self, mutant: Mutant) -> (Procedure, Position) {
+    fn plan(&self, mutant: Mutant) -> (RestoreProcedure, ChainEndSummary) {
         let mut disks = disks_of(&self.fates, self.moves_seat);
         let archived = self.archive.map(|height| position(height, self.moves_seat));
         let copies = disks.iter().map(SurvivingDisk::position).chain(&archived);
@@ -360,7 +360,7 @@ impl World {
         let has_registry = self.has_registry && mutant != Mutant::RegistryIgnored;
         (
             choose(&disks, &end, known, has_registry),
-            Position { height, ..end },
+            ChainEndSummary { height, ..end },
         )
     }
 

@@ -15,7 +15,7 @@ async fn a_restart_refuses_heights_below_the_origin_and_expects_no_history_there
     let place = Workdir::above(HIGH_ORIGIN, 3);
     let state = disk::inspect(&place.path("node"), &KeyPasswordArgs::default()).await;
     let disk = SurvivingDisk {
-        name: "node1".to_owned(),
+        label_or_path: "node1".to_owned(),
         is_in_site: false,
         flaw: None,
         state: state.unwrap(),

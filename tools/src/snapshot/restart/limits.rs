@@ -2,7 +2,7 @@
 //!
 //! `axolotl restore` enforces these limits, and `axolotl backup list` shows the heights that they exclude.
 
-use axolotl_chain::Position;
+use axolotl_chain::ChainEndSummary;
 use axolotl_common::{Epoch, Height, membership::MAX_EPOCH_STEP, recovery::RESTART_EPOCH_STEP};
 
 /// What still works with a block from which the chain cannot restart.
@@ -42,8 +42,8 @@ impl RestartRefusal {
 ///
 /// `latest` is the best of all copies, and `highest` the highest epoch that any of them shows.
 pub(crate) fn restart_epoch(
-    base: &Position,
-    latest: &Position,
+    base: &ChainEndSummary,
+    latest: &ChainEndSummary,
     highest: Epoch,
 ) -> Result<Epoch, RestartRefusal> {
     if !has_same_governance(base, latest) {
@@ -64,10 +64,10 @@ pub(crate) fn restart_epoch(
 }
 
 /// Whether two positions have the same authority, owners, revocations and charter.
-fn has_same_governance(one: &Position, other: &Position) -> bool {
-    let owners = |position: &Position| {
+fn has_same_governance(one: &ChainEndSummary, other: &ChainEndSummary) -> bool {
+    let owners = |position: &ChainEndSummary| {
         let ownership = position.ownership.clone();
         ownership.map(|ownership| (ownership.owners, ownership.charter))
     };
-    one.generation == other.generation && owners(one) == owners(other)
+    one.authority_generation == other.authority_generation && owners(one) == owners(other)
 }

@@ -1,10 +1,10 @@
 //! The number of validators of a restored chain. `GENESIS_NODES` in `.env` says which services of the Compose file it has.
 
 use anyhow::Context;
-use axolotl_chain::Holdings;
+use axolotl_chain::HeldBlocks;
 use axolotl_common::{NodeId, membership::RecordKind};
 use axolotl_registry::store::{self, Store};
-use axolotl_registry_core::stored::{StoreContents, StoreWrite, StoredTarget};
+use axolotl_registry_core::stored::{StoreContents, StoreWrite, StoredValidatorTarget};
 use axolotl_settings::{Role, SettingsFile, Sources};
 
 use super::project::{Compose, SERVICES};
@@ -36,13 +36,13 @@ pub(super) fn record(staging: &Staging, args: &Startup, compose: &Compose) -> an
     let first = staging.node(&NodeId::numbered(1));
     if nodes == SERVICES && !has_target && first.exists() {
         // No block has the restart's record yet, so these are the lost validators.
-        let holdings = Holdings::of(&read_chain(&first, &node_password(args))?)?;
+        let holdings = HeldBlocks::of(&read_chain(&first, &node_password(args))?)?;
         let target = holdings.position.validators.len();
         if target > nodes {
-            let setting = StoredTarget::NEXT_SETTING;
-            store.write(&StoreWrite::ValidatorTarget(StoredTarget {
-                target,
-                setting,
+            let setting = StoredValidatorTarget::NEXT_SETTING;
+            store.write(&StoreWrite::ValidatorTarget(StoredValidatorTarget {
+                requested_validators: target,
+                configured_validators_at_request: setting,
             }))?;
         }
     }
@@ -51,7 +51,7 @@ pub(super) fn record(staging: &Staging, args: &Startup, compose: &Compose) -> an
 
 /// Returns the number of validators at the latest restart, or else in the genesis.
 fn first_validators(stored: &StoreContents) -> anyhow::Result<usize> {
-    let mut records = stored.records.values().map(|signed| &signed.record);
+    let mut records = stored.epoch_records.values().map(|signed| &signed.record);
     let restart = records.rfind(|record| record.kind == RecordKind::Restart);
     let genesis = stored
         .genesis

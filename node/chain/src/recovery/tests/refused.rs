@@ -3,7 +3,7 @@
 use axolotl_common::{
     Epoch, EpochRecord, Hash,
     membership::RecordKind,
-    recovery::{Conflict, RecordRejection},
+    recovery::{RecordBaseConflict, RecordRejection},
 };
 
 use super::*;
@@ -16,20 +16,24 @@ fn append_empty(chain: &Chain) {
     chain.publish().unwrap();
 }
 
-fn is_above(error: &RecordError) -> bool {
+fn is_above(error: &RecordActivationError) -> bool {
     let above = |why: &RecordRejection| {
         matches!(
             why,
-            RecordRejection::Conflict(Conflict::BlocksAboveBase { .. })
+            RecordRejection::Conflict(RecordBaseConflict::BlocksAboveBase { .. })
         )
     };
-    matches!(error, RecordError::Rejected(why) if above(why))
+    matches!(error, RecordActivationError::Rejected(why) if above(why))
 }
 
-fn is_fork(error: &RecordError) -> bool {
-    let fork =
-        |why: &RecordRejection| matches!(why, RecordRejection::Conflict(Conflict::Fork { .. }));
-    matches!(error, RecordError::Rejected(why) if fork(why))
+fn is_fork(error: &RecordActivationError) -> bool {
+    let fork = |why: &RecordRejection| {
+        matches!(
+            why,
+            RecordRejection::Conflict(RecordBaseConflict::Fork { .. })
+        )
+    };
+    matches!(error, RecordActivationError::Rejected(why) if fork(why))
 }
 
 #[test]
@@ -80,13 +84,25 @@ fn a_record_whose_base_is_above_the_head_is_refused_as_chain_behind() {
     ] {
         let (base, head) = (Height(base), Height(1));
         let behind = misplaced(young.recovery().activate(&record, Some(&block)));
-        assert_eq!(behind, RecordRejection::ChainBehind { base, head });
+        assert_eq!(
+            behind,
+            RecordRejection::ChainBehind {
+                record_base_height: base,
+                local_head_height: head
+            }
+        );
         let staged = misplaced(
             young
                 .recovery()
                 .stage(ballot(1), &record.record, Some(&block)),
         );
-        assert_eq!(staged, RecordRejection::ChainBehind { base, head });
+        assert_eq!(
+            staged,
+            RecordRejection::ChainBehind {
+                record_base_height: base,
+                local_head_height: head
+            }
+        );
     }
     assert!(young.recovery().staged().is_none() && young.recovery().newest_record().is_none());
 }
@@ -120,14 +136,16 @@ fn a_malformed_or_invalid_record_is_refused_and_changes_nothing() {
         assert!(
             matches!(
                 refused,
-                RecordError::Rejected(RecordRejection::Malformed(_))
+                RecordActivationError::Rejected(RecordRejection::Malformed(_))
             ),
             "{refused}"
         );
     }
     let changes: [(&str, Change); 8] = [
         ("a number that is not above", |r| r.number = Epoch(0)),
-        ("another predecessor", |r| r.succeeds = Hash([1; 32])),
+        ("another predecessor", |r| {
+            r.predecessor_hash = Hash([1; 32]);
+        }),
         ("an expiry", |r| r.expiry_height = Some(Height(9))),
         ("a member twice", |r| r.members[3] = r.members[2].clone()),
         ("a volume twice", |r| {
@@ -135,10 +153,10 @@ fn a_malformed_or_invalid_record_is_refused_and_changes_nothing() {
         }),
         ("a member that has not sealed", |r| r.members[2] = member(3)),
         ("too few survivors", |r| {
-            r.handover.as_mut().unwrap().statements.pop();
+            r.handover.as_mut().unwrap().seal_statements.pop();
         }),
         ("adopted, but nothing was locked", |r| {
-            r.handover.as_mut().unwrap().adopted = true;
+            r.handover.as_mut().unwrap().is_base_adopted = true;
         }),
     ];
     for (what, change) in changes {
@@ -149,7 +167,10 @@ fn a_malformed_or_invalid_record_is_refused_and_changes_nothing() {
             .stage(ballot(1), &record, None)
             .unwrap_err();
         assert!(
-            matches!(staged, RecordError::Rejected(RecordRejection::Invalid(_))),
+            matches!(
+                staged,
+                RecordActivationError::Rejected(RecordRejection::Invalid(_))
+            ),
             "{what}: {staged}"
         );
         let refused = chain
@@ -157,7 +178,10 @@ fn a_malformed_or_invalid_record_is_refused_and_changes_nothing() {
             .activate(&sign(&chain, record, &enough), None)
             .unwrap_err();
         assert!(
-            matches!(refused, RecordError::Rejected(RecordRejection::Invalid(_))),
+            matches!(
+                refused,
+                RecordActivationError::Rejected(RecordRejection::Invalid(_))
+            ),
             "{what}: {refused}"
         );
     }
@@ -167,7 +191,10 @@ fn a_malformed_or_invalid_record_is_refused_and_changes_nothing() {
             .activate(&sign(&chain, good(), by), None)
             .unwrap_err();
         assert!(
-            matches!(refused, RecordError::Rejected(RecordRejection::Invalid(_))),
+            matches!(
+                refused,
+                RecordActivationError::Rejected(RecordRejection::Invalid(_))
+            ),
             "{by:?}: {refused}"
         );
     }
@@ -200,7 +227,7 @@ fn an_adopted_block_must_match_the_record_and_execute_correctly() {
         assert!(
             matches!(
                 refused,
-                RecordError::Rejected(RecordRejection::AdoptedBlock(_))
+                RecordActivationError::Rejected(RecordRejection::AdoptedBlock(_))
             ),
             "{refused}"
         );
@@ -211,7 +238,7 @@ fn an_adopted_block_must_match_the_record_and_execute_correctly() {
         assert!(
             matches!(
                 staged,
-                RecordError::Rejected(RecordRejection::AdoptedBlock(_))
+                RecordActivationError::Rejected(RecordRejection::AdoptedBlock(_))
             ),
             "{staged}"
         );

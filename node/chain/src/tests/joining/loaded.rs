@@ -44,7 +44,7 @@ fn after_heavy_load_a_joining_node_gets_a_fresh_checkpoint_at_most_once_per_inte
     assert_eq!(replayed(&peer, None), above(2), "a light load is replayed");
     use_gas(&peer, MAX_REPLAYED_GAS / 2);
     assert_eq!(replayed(&peer, Some(Height(2))), above(2), "a copy goes on");
-    assert_eq!(peer.stats().checkpoint, 2);
+    assert_eq!(peer.stats().checkpoint_height, 2);
 
     assert_eq!(replayed(&peer, None), 0);
     assert_eq!(peer.shared.layers.gas_above_base(), 0);

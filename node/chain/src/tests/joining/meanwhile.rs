@@ -44,7 +44,13 @@ fn state_sync_completes_while_the_peer_checkpoints_prunes_and_changes_validators
 
     while let Some(request) = copy.next_request() {
         let (head, part) = (copy.height(), request.clone());
-        match ask(&peer, &SnapshotRequest::Part { head, part }) {
+        match ask(
+            &peer,
+            &SnapshotRequest::Part {
+                target_height: head,
+                part,
+            },
+        ) {
             Some(SnapshotAnswer::Part(part)) => copy.take(&request, part).unwrap(),
             other => panic!("{request:?}: {other:?}"),
         }

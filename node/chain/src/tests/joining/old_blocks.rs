@@ -12,9 +12,9 @@ use axolotl_storage::block_log::{decode_receipts, encode_receipts};
 
 use super::*;
 use crate::{
-    StateSyncRequester,
+    StateSyncPriority,
     serve::ServedCheckpoints,
-    stored::{StoppedNodeBlocks, StoredHistory, StoredRequest},
+    stored::{StoppedNodeBlocks, StoredHistory, StoredHistoryRequest},
 };
 
 fn joined() -> (Chain, Chain, [tempfile::TempDir; 2]) {
@@ -33,7 +33,7 @@ fn older(peer: &Chain) -> Vec<UnverifiedBlock> {
 }
 
 fn forge(block: &mut UnverifiedBlock) {
-    if let BlockProof::Certificate(certificate) = &mut block.proof {
+    if let FinalityProof::Certificate(certificate) = &mut block.proof {
         certificate.signatures[1].1.0[7] ^= 1;
     }
 }
@@ -96,7 +96,7 @@ fn a_forged_certificate_that_backfill_missed_is_detected_on_use_and_repaired() {
             .is_err()
     );
     assert_eq!(
-        Scrub::at(chain.clone(), height).step().unwrap(),
+        BlockLogScrub::at(chain.clone(), height).step().unwrap(),
         BlockScrubOutcome::Damaged(height)
     );
     assert!(chain.repairs().repair(height, &forged).is_err());
@@ -166,7 +166,7 @@ fn the_scrub_marks_blocks_that_an_earlier_release_stored_without_receipts() {
         .shared
         .log_block(&stored.block, &raw.block, &raw.proof, None)
         .unwrap();
-    let mut scrub = Scrub::new(chain.clone());
+    let mut scrub = BlockLogScrub::new(chain.clone());
     while scrub.step().unwrap() != BlockScrubOutcome::End {}
     assert_eq!(chain.repairs().without_receipts(), one(7));
 }
@@ -240,7 +240,8 @@ fn the_data_of_a_stopped_node_is_read_without_its_state_and_never_changed() {
         let before = files();
         let mut kept = StoppedNodeBlocks::open(dirs[0].path(), origin).unwrap();
         assert_eq!(kept.holds(), BlockRanges::of(Height(1), Height(HEAD)));
-        let request = borsh::to_vec(&StoredRequest::Receipts(Height(190), u32::MAX)).unwrap();
+        let request =
+            borsh::to_vec(&StoredHistoryRequest::Receipts(Height(190), u32::MAX)).unwrap();
         let receipts = Vec::<Vec<u8>>::try_from_slice(&kept.answer(&request).unwrap()).unwrap();
         assert_eq!(receipts.len(), 11);
         assert_eq!(kept.answer(&[9]), None);
@@ -276,7 +277,7 @@ fn the_blocks_and_the_state_of_a_snapshot_can_each_be_read_without_the_other() {
             .snapshots()
             .import_state(&mut &file[..])
             .unwrap()
-            .older_blocks,
+            .older_block_count,
         0
     );
     check_head(&chain, &peer, SERVED);
@@ -294,30 +295,30 @@ fn an_approved_node_displaces_other_state_syncs_and_has_no_time_limit_while_down
     let (mut served, mut now) = (ServedCheckpoints::default(), Instant::now());
     assert!(
         served
-            .begin(&checkpoint(1), StateSyncRequester::Approved, now)
+            .begin(&checkpoint(1), StateSyncPriority::Approved, now)
             .is_some()
     );
     for height in 2..=8 {
         assert!(
             served
-                .begin(&checkpoint(height), StateSyncRequester::Other, now)
+                .begin(&checkpoint(height), StateSyncPriority::Other, now)
                 .is_some()
         );
     }
     let newest = checkpoint(9);
     assert!(
         served
-            .begin(&newest, StateSyncRequester::Other, now)
+            .begin(&newest, StateSyncPriority::Other, now)
             .is_none()
     );
     assert!(
         served
-            .begin(&newest, StateSyncRequester::Approved, now)
+            .begin(&newest, StateSyncPriority::Approved, now)
             .is_some()
     );
     assert!(
         served
-            .at(Height(2), StateSyncRequester::Other, now)
+            .at(Height(2), StateSyncPriority::Other, now)
             .is_none()
     );
     for _ in 0..240 {
@@ -325,20 +326,20 @@ fn an_approved_node_displaces_other_state_syncs_and_has_no_time_limit_while_down
         served.expire(now);
         assert!(
             served
-                .advance(Height(1), StateSyncRequester::Approved, now)
+                .advance(Height(1), StateSyncPriority::Approved, now)
                 .is_some()
         );
-        served.advance(Height(3), StateSyncRequester::Other, now);
-        served.at(Height(9), StateSyncRequester::Approved, now);
+        served.advance(Height(3), StateSyncPriority::Other, now);
+        served.at(Height(9), StateSyncPriority::Approved, now);
     }
     assert!(
         served
-            .at(Height(3), StateSyncRequester::Other, now)
+            .at(Height(3), StateSyncPriority::Other, now)
             .is_none()
     );
     assert!(
         served
-            .at(Height(9), StateSyncRequester::Approved, now)
+            .at(Height(9), StateSyncPriority::Approved, now)
             .is_none(),
         "it fetched no part"
     );

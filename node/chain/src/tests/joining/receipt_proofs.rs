@@ -1,7 +1,8 @@
 //! Receipt proofs, whose verifier follows the epochs as a joining node does.
 
 use axolotl_common::{
-    Approval, Decision, genesis::GenesisDocument, owners::Founder, recovery::restart_record,
+    ApprovableDecision, Approval, genesis::GenesisDocument, owners::FoundingOwner,
+    recovery::restart_record,
 };
 use proptest::{
     prelude::{any, proptest},
@@ -12,8 +13,8 @@ use tempfile::{TempDir, tempdir};
 
 use super::{appointed::by_successor, origin::ORIGIN, *};
 use crate::receipt_proof::{
-    Assumption, MAX_PROOF_BYTES, ProofQuery, ReceiptProof, Unprovable, VerifiedReceipt, prove,
-    verify,
+    MAX_PROOF_BYTES, ProofQuery, ReceiptProof, ReceiptUnprovable, TrustAssumption, VerifiedReceipt,
+    prove, verify,
 };
 
 const VECTORS: &str = "../../tests/formats/proofs/receipt1.json";
@@ -82,7 +83,7 @@ fn eventful(name: &str) -> (TempDir, Chain) {
 fn governed() -> (TempDir, Chain) {
     let members = [1, 2, 3, 4].map(member);
     let owner = |seed: u8| {
-        [Founder {
+        [FoundingOwner {
             name: "acme".parse().unwrap(),
             key: key(seed).public(),
             validators: members.iter().map(|member| member.public_key).collect(),
@@ -95,7 +96,7 @@ fn governed() -> (TempDir, Chain) {
     });
     for (epoch, seed) in [(1, 71), (2, 72)] {
         let ownership = Some(Box::new(
-            Founder::ownership(&owner(seed), &members).unwrap(),
+            FoundingOwner::ownership(&owner(seed), &members).unwrap(),
         ));
         let mut signed = by_successor(
             &chain,
@@ -108,7 +109,7 @@ fn governed() -> (TempDir, Chain) {
         let hash = signed.record.hash(&chain.spec().chain);
         signed.approvals.push(Approval::new(
             &chain.spec().chain,
-            &Decision::Record { hash },
+            &ApprovableDecision::Record { hash },
             &key(71),
         ));
         carry(&chain, &signed, &[1, 2, 3]);
@@ -123,7 +124,7 @@ fn saved(chain: &Chain, height: u64, trusted: Option<u64>) -> Value {
 }
 
 fn genesis_of(chain: &Chain) -> Option<Hash> {
-    Some(chain.spec().chain.genesis)
+    Some(chain.spec().chain.genesis_hash)
 }
 
 fn trust(chain: &Chain, height: u64) -> Option<TrustedBlock> {
@@ -178,40 +179,50 @@ fn bytes_of(hex: &Value) -> Vec<u8> {
 fn proofs_verify_across_replacements_recoveries_and_a_restore() {
     let (_dir, chain) = eventful("a");
     let all = [
-        Assumption::Recovery {
+        TrustAssumption::Recovery {
             epoch: Epoch(5),
-            height: Height(6),
+            last_block_before: Height(6),
         },
-        Assumption::AcceptedLoss {
+        TrustAssumption::AcceptedLoss {
             epoch: Epoch(6),
-            height: Height(8),
+            last_block_before: Height(8),
         },
-        Assumption::Restore {
+        TrustAssumption::Restore {
             epoch: Epoch(70),
-            height: Height(10),
+            last_block_before: Height(10),
         },
     ];
     for (heights, count) in [(1..=5, 0), (6..=8, 1), (9..=10, 2), (11..=13, 3)] {
-        let expected = [&all[..count], &[Assumption::FormerKeys]].concat();
+        let expected = [&all[..count], &[TrustAssumption::FormerKeys]].concat();
         for (height, index) in heights.flat_map(|height| [(height, 0), (height, 1)]) {
-            assert_eq!(verified(&chain, height, index).assumptions, expected);
+            assert_eq!(verified(&chain, height, index).trust_assumptions, expected);
         }
     }
     for (height, epoch, signers) in [(4, 1, [1, 2, 8]), (5, 3, [1, 3, 9]), (6, 5, [1, 2, 6])] {
-        let finality = verified(&chain, height, 0).finality.unwrap();
+        let finality = verified(&chain, height, 0).finality_evidence.unwrap();
         assert_eq!(
-            (finality.epoch, finality.adopted),
+            (finality.epoch, finality.was_adopted_by_recovery),
             (Epoch(epoch), height == 6)
         );
         assert_eq!(finality.signers, signers.map(member));
-        assert_eq!(finality.changes[0].left, [member(4).node_id]);
+        assert_eq!(
+            finality.epoch_changes[0].departed_validators,
+            [member(4).node_id]
+        );
     }
 }
 
 #[test]
 fn proofs_verify_across_an_appointment_and_a_change_of_owners() {
     let (_dir, chain) = governed();
-    assert_eq!(verified(&chain, 3, 1).finality.unwrap().changes.len(), 2);
+    assert_eq!(
+        verified(&chain, 3, 1)
+            .finality_evidence
+            .unwrap()
+            .epoch_changes
+            .len(),
+        2
+    );
 }
 
 #[test]
@@ -225,8 +236,8 @@ fn proofs_verify_on_a_chain_that_began_above_zero() {
             trust(&chain, trusted),
         );
         assert_eq!(
-            by_block.unwrap().finality,
-            verified(&chain, height, 1).finality
+            by_block.unwrap().finality_evidence,
+            verified(&chain, height, 1).finality_evidence
         );
     }
 }
@@ -263,16 +274,16 @@ fn a_trusted_block_removes_only_the_assumptions_that_it_covers() {
         .unwrap();
         let expected = match trusted {
             _ if trusted >= height => None,
-            11 => Some(Assumption::ValidatorsRemain { epoch: Epoch(70) }),
-            _ => Some(Assumption::FormerKeys),
+            11 => Some(TrustAssumption::ValidatorsRemain { epoch: Epoch(70) }),
+            _ => Some(TrustAssumption::FormerKeys),
         };
         assert_eq!(
-            found.assumptions.last().copied(),
+            found.trust_assumptions.last().copied(),
             expected,
             "{height} by {trusted}"
         );
-        assert_eq!(found.is_ancestor, trusted >= height);
-        assert!(found.finality.is_some());
+        assert_eq!(found.is_ancestor_of_trusted_block, trusted >= height);
+        assert!(found.finality_evidence.is_some());
     }
     // No ancestor with a record confirms the epochs.
     let own = checked(
@@ -280,7 +291,7 @@ fn a_trusted_block_removes_only_the_assumptions_that_it_covers() {
         genesis_of(&chain),
         trust(&chain, 13),
     );
-    assert_eq!(own.unwrap().assumptions, [Assumption::Signers]);
+    assert_eq!(own.unwrap().trust_assumptions, [TrustAssumption::Signers]);
     let mut unlinked = saved(&chain, 3, Some(13));
     unlinked["headers"] = json!([]);
     assert_eq!(checked(&unlinked, None, None), Err("no_trust"));
@@ -297,7 +308,9 @@ fn a_trusted_block_removes_only_the_assumptions_that_it_covers() {
         Ok(verified(&chain, 3, 1))
     );
     assert_eq!(
-        checked(&unlinked, None, trust(&chain, 3)).unwrap().finality,
+        checked(&unlinked, None, trust(&chain, 3))
+            .unwrap()
+            .finality_evidence,
         None
     );
 }
@@ -310,7 +323,7 @@ fn a_proof_from_another_genesis_is_refused_even_if_its_validators_sign_the_trust
         grow_by(&other, height - 1, &[1, 2, 3]);
         let mut block = built(&other, Vec::new(), Vec::new());
         block.hash = trust(&chain, height).unwrap().hash;
-        let certificate = BlockProof::from(decided(&other, &block, &[1, 2, 3]));
+        let certificate = FinalityProof::from(decided(&other, &block, &[1, 2, 3]));
         let mut genuine = saved(&chain, height, None)["blocks"]
             .as_array_mut()
             .unwrap()
@@ -331,11 +344,14 @@ fn a_receipt_from_an_abandoned_timeline_fails_against_a_trusted_block_of_the_new
     follow(&new, &old, 2);
     restore(&new);
     grow_by(&new, 8, &[11, 12, 13]);
-    assert_eq!(verified(&old, 5, 1).assumptions, [Assumption::FormerKeys]);
+    assert_eq!(
+        verified(&old, 5, 1).trust_assumptions,
+        [TrustAssumption::FormerKeys]
+    );
     for trusted in 3..=8 {
         let check = |proof: &Value| checked(proof, genesis_of(&new), trust(&new, trusted));
         let genuine = saved(&new, 2, Some(trusted));
-        assert!(check(&genuine).unwrap().is_ancestor);
+        assert!(check(&genuine).unwrap().is_ancestor_of_trusted_block);
         assert_eq!(check(&saved(&old, 5, Some(trusted))), Err("other_block"));
         let mut spliced = saved(&old, 5, None);
         spliced["headers"] = genuine["headers"].clone();
@@ -370,7 +386,7 @@ fn proofs_are_paged_and_served_after_pruning_and_state_sync() {
         ..ProofQuery::default()
     };
     let first = prove(&chain, (Height(20), 1), query).unwrap();
-    assert!(first.next.is_some());
+    assert!(first.next_page_query.is_some());
     assert_eq!(
         checked(&json!(first), genesis_of(&chain), None),
         Err("malformed")
@@ -378,14 +394,14 @@ fn proofs_are_paged_and_served_after_pruning_and_state_sync() {
     assert!(
         checked(&saved(&chain, 20, Some(1_200)), None, trust(&chain, 1_200))
             .unwrap()
-            .is_ancestor
+            .is_ancestor_of_trusted_block
     );
 
     let expected = verified(&chain, 1_200, 1);
     prune_blocks(&chain, MIN_RETAINED_BLOCKS, Height(u64::MAX)).unwrap();
     assert!(matches!(
         prove(&chain, (Height(20), 1), query),
-        Err(Unprovable::NotHeld(Height(20)))
+        Err(ReceiptUnprovable::NotHeld(Height(20)))
     ));
     assert_eq!(verified(&chain, 1_200, 1), expected);
     let (_joined_dir, joined) = open_with(|genesis| genesis["_name"] = "a".into());
@@ -451,7 +467,7 @@ fn a_tampered_proof_is_refused_or_proves_the_same_receipt() {
         let (proof, foreign) = (saved(&chain, height, Some(13)), saved(&other, height, Some(13)));
         let by_signatures = verified(&chain, height, 1);
         let by_hashes = checked(&proof, None, trust(&chain, 13)).unwrap();
-        let without_signers = VerifiedReceipt { finality: None, ..by_hashes.clone() };
+        let without_signers = VerifiedReceipt { finality_evidence: None, ..by_hashes.clone() };
         for at in pointers(&proof, String::new()) {
             let changed = altered(proof.pointer(&at).unwrap(), place, bit);
             for part in foreign.pointer(&at).into_iter().chain([&changed]) {
@@ -468,12 +484,12 @@ fn a_tampered_proof_is_refused_or_proves_the_same_receipt() {
         }
         for at in 0..proof["blocks"].as_array().unwrap().len() {
             let mut proof = proof.clone();
-            let mut short = BlockProof::try_from_slice(&bytes_of(&proof["blocks"][at]["proof"])).unwrap();
+            let mut short = FinalityProof::try_from_slice(&bytes_of(&proof["blocks"][at]["proof"])).unwrap();
             match &mut short {
-                BlockProof::Certificate(certificate) => {
+                FinalityProof::Certificate(certificate) => {
                     certificate.signatures.remove(place.index(3));
                 }
-                BlockProof::Record(signed) => {
+                FinalityProof::Record(signed) => {
                     signed.acknowledgements.remove(place.index(3));
                 }
             }

@@ -38,30 +38,42 @@ fn state_sync_refuses_invalid_or_out_of_order_epoch_blocks_and_wrong_receipts() 
     plan(&other, 3, [1, 2, 3, 8], &[1, 2, 3]);
     let of_other = other.raw_blocks(Height(31), 1, 1).unwrap().remove(0);
     let without_record = RawBlock {
-        records: Vec::new(),
+        epoch_records: Vec::new(),
         ..blocks[3].clone()
     };
     for (after, raw) in [(0, &of_other), (3, &without_record), (3, &blocks[4])] {
         let fault = refused(after, raw);
-        let expected = matches!(fault, FollowFault::Certificate { .. });
+        let expected = matches!(fault, EpochFollowFault::Certificate { .. });
         assert!(expected, "{after}: {fault:?}");
     }
     let fault = refused(0, &blocks[1]);
-    assert!(matches!(fault, FollowFault::Record { .. }), "{fault:?}");
+    assert!(
+        matches!(fault, EpochFollowFault::Record { .. }),
+        "{fault:?}"
+    );
     let fault = refused(1, &blocks[0]);
-    assert!(matches!(fault, FollowFault::OutOfOrder(_)), "{fault:?}");
+    assert!(
+        matches!(fault, EpochFollowFault::OutOfOrder(_)),
+        "{fault:?}"
+    );
     let other_proof = RawBlock {
         proof: blocks[4].proof.clone(),
         ..blocks[0].clone()
     };
     let fault = refused(0, &other_proof);
-    assert!(matches!(fault, FollowFault::ProofMismatch(_)), "{fault:?}");
+    assert!(
+        matches!(fault, EpochFollowFault::ProofMismatch(_)),
+        "{fault:?}"
+    );
     let garbage = RawBlock {
         block: Bytes::from_static(b"garbage"),
         ..blocks[0].clone()
     };
     let fault = refused(0, &garbage);
-    assert!(matches!(fault, FollowFault::Undecodable(_)), "{fault:?}");
+    assert!(
+        matches!(fault, EpochFollowFault::Undecodable(_)),
+        "{fault:?}"
+    );
 
     let garbage = Bytes::from_static(b"garbage");
     let copied = walk(&peer, &chain, &head).start_download(&head, Some(&garbage));
@@ -79,7 +91,13 @@ fn invalid_parts_of_the_state_are_refused_and_can_be_requested_again() {
     let mut copy = begin(&peer, &chain);
     let request = copy.next_request().unwrap();
     let (head, part) = (copy.height(), request.clone());
-    let answer = ask(&peer, &SnapshotRequest::Part { head, part });
+    let answer = ask(
+        &peer,
+        &SnapshotRequest::Part {
+            target_height: head,
+            part,
+        },
+    );
     let Some(SnapshotAnswer::Part(Part::Accounts(accounts))) = answer else {
         panic!("{answer:?}");
     };
@@ -105,7 +123,16 @@ fn invalid_parts_of_the_state_are_refused_and_can_be_requested_again() {
     // A state that is not served any more, or never was.
     for head in [Height(SERVED - 1), Height(HEAD)] {
         let after = Height(0);
-        assert_eq!(ask(&peer, &SnapshotRequest::Epochs { head, after }), None);
+        assert_eq!(
+            ask(
+                &peer,
+                &SnapshotRequest::Epochs {
+                    target_height: head,
+                    last_known_epoch_block: after
+                }
+            ),
+            None
+        );
     }
 }
 
@@ -122,7 +149,7 @@ fn forged_records_and_proofs_sent_with_an_already_verified_block_are_ignored() {
     let stranger = EpochRecord {
         number: Epoch(7),
         kind: RecordKind::Recovery,
-        succeeds: peer.head().validators.record_hash(),
+        predecessor_hash: peer.head().validators.record_hash(),
         members: vec![member(66)],
         base_height: Height(31),
         expiry_height: None,
@@ -130,8 +157,8 @@ fn forged_records_and_proofs_sent_with_an_already_verified_block_are_ignored() {
         ownership: None,
     };
     let stranger = stranger.sign(&peer.spec().chain, &key(66));
-    head.records.push(Arc::new(stranger));
-    let BlockProof::Certificate(certificate) = &mut head.proof else {
+    head.epoch_records.push(Arc::new(stranger));
+    let FinalityProof::Certificate(certificate) = &mut head.proof else {
         panic!("{:?}", head.proof);
     };
     certificate.signatures.clear();
@@ -185,7 +212,7 @@ fn backfill_refuses_a_whole_batch_if_one_block_proof_or_receipt_is_wrong() {
     let mut backfill = Backfill::new(chain.clone()).unwrap();
     let (good, other) = (given(&peer, 179), given(&peer, 178));
     let mut unsigned = good.clone();
-    if let BlockProof::Certificate(certificate) = &mut unsigned.proof {
+    if let FinalityProof::Certificate(certificate) = &mut unsigned.proof {
         certificate.signatures.clear();
     }
     let change = |change: &dyn Fn(&mut UnverifiedBlock)| {

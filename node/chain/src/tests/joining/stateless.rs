@@ -143,5 +143,8 @@ fn the_first_block_is_refused_if_the_genesis_state_root_is_wrong() {
     };
     survey(chain.spec().genesis_block.header.state_root).unwrap();
     let fault = survey(B256::repeat_byte(7)).unwrap_err();
-    assert!(matches!(fault, FollowFault::OutOfOrder(_)), "{fault:?}");
+    assert!(
+        matches!(fault, EpochFollowFault::OutOfOrder(_)),
+        "{fault:?}"
+    );
 }

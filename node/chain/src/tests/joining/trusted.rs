@@ -31,7 +31,7 @@ fn a_state_of_an_old_epoch_is_refused_and_the_peer_writes_a_newer_checkpoint() {
         matches!(
             fault,
             StateSyncFault::OldEpoch {
-                found: Epoch(0),
+                block_epoch: Epoch(0),
                 ..
             }
         ) && !fault.is_peer_fault(),
@@ -79,12 +79,12 @@ fn a_record_above_the_served_block_proves_it_before_its_epoch_has_a_block() {
 
     let mut forged = head.clone();
     let stranger = record.record.clone().sign(&peer.spec().chain, &key(66));
-    forged.records = vec![Arc::new(stranger)];
+    forged.epoch_records = vec![Arc::new(stranger)];
     let fault = taken(&forged).unwrap_err();
     let is_old = matches!(
         fault,
         StateSyncFault::OldEpoch {
-            found: Epoch(0),
+            block_epoch: Epoch(0),
             ..
         }
     );
@@ -98,7 +98,10 @@ fn a_record_above_the_served_block_proves_it_before_its_epoch_has_a_block() {
     drop(chain);
     let chain = open_four(dir.path(), options(NEVER));
     check_head(&chain, &peer, 40);
-    assert_eq!(chain.head().due_record, peer.head().due_record);
+    assert_eq!(
+        chain.head().record_awaiting_next_block,
+        peer.head().record_awaiting_next_block
+    );
     grow_by(&chain, 42, &[1, 2, 5]);
 }
 
@@ -155,7 +158,7 @@ fn a_certified_block_is_refused_if_the_authority_did_not_sign_its_planned_record
     block.header.requests_hash = Some(requests_hash(std::slice::from_ref(&request)));
     block.requests = vec![request];
     let hash = Hash(block.header.hash_slow().0);
-    let BlockProof::Certificate(certificate) = &mut forged.proof else {
+    let FinalityProof::Certificate(certificate) = &mut forged.proof else {
         panic!("{:?}", forged.proof);
     };
     certificate.block = hash;
@@ -174,7 +177,10 @@ fn a_certified_block_is_refused_if_the_authority_did_not_sign_its_planned_record
         .encode()
         .into();
     let fault = EpochWalk::new(chain).follow(&forged).unwrap_err();
-    let expected = matches!(fault, StateSyncFault::Follow(FollowFault::Planned { .. }));
+    let expected = matches!(
+        fault,
+        StateSyncFault::Follow(EpochFollowFault::Planned { .. })
+    );
     assert!(expected && fault.is_peer_fault(), "{fault:?}");
 }
 
@@ -197,7 +203,10 @@ fn state_sync_writes_no_epoch_block_before_all_of_them_are_verified() {
     // The peer gives another block the second time.
     let mut walk = EpochWalk::new(chain.clone()).with_expected_blocks(found[1..].to_vec());
     let fault = walk.follow(&blocks[0]).unwrap_err();
-    let expected = matches!(fault, StateSyncFault::Follow(FollowFault::OutOfOrder(_)));
+    let expected = matches!(
+        fault,
+        StateSyncFault::Follow(EpochFollowFault::OutOfOrder(_))
+    );
     assert!(expected && is_empty(&chain), "{fault:?}");
     let mut walk = EpochWalk::new(chain.clone()).with_expected_blocks(found);
     for block in &blocks {
@@ -214,7 +223,7 @@ fn older_blocks_in_a_snapshot_verify_across_planned_and_recovery_epochs() {
     let mut file = Vec::new();
     let contents = chain.snapshots().export(&mut file, true, &mut |_| {});
     let contents = contents.unwrap();
-    let found = (contents.epochs, contents.older_blocks);
+    let found = (contents.epoch_block_count, contents.older_block_count);
     assert_eq!(found, (EPOCHS.len() as u64, HEAD - 1));
     assert_eq!(
         verify_snapshot(chain.spec(), &mut &file[..]).unwrap(),
@@ -228,7 +237,7 @@ fn a_lineage_accepts_only_consecutive_descendants_of_the_trusted_block() {
     let chain = many_epochs(dir.path());
     let raw = chain.raw_blocks(Height(1), 1_000, usize::MAX).unwrap();
     let trusted = chain.block(Height(50)).unwrap().unwrap();
-    let mut lineage = Lineage::new(Height(50), trusted.hash);
+    let mut lineage = TrustedBlockDescendant::new(Height(50), trusted.hash);
     assert!(lineage.ends_with(&raw[49].block) && !lineage.ends_with(&raw[48].block));
     assert!(!lineage.follow(&raw[49].block) && !lineage.follow(&raw[51].block));
     assert!(!lineage.follow(b"garbage"));
@@ -237,7 +246,7 @@ fn a_lineage_accepts_only_consecutive_descendants_of_the_trusted_block() {
     }
     assert_eq!(lineage.height(), Height(HEAD));
     assert!(lineage.ends_with(&raw[HEAD as usize - 1].block));
-    let mut other = Lineage::new(Height(50), trusted.block.header.parent_hash);
+    let mut other = TrustedBlockDescendant::new(Height(50), trusted.block.header.parent_hash);
     assert!(!other.follow(&raw[50].block));
 }
 

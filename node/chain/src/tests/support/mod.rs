@@ -269,7 +269,7 @@ pub(crate) fn receipt_proof(
         trusted_block: trusted.map(Height),
         ..ProofQuery::default()
     });
-    while let Some(next) = proof.next {
+    while let Some(next) = proof.next_page_query {
         proof.append(page(next));
     }
     proof

@@ -10,8 +10,8 @@ use axolotl_common::{
     ids::MAX_HEIGHT,
     membership::RecordKind,
     recovery::{
-        Acknowledgement, Ballot, Handover, RegistryStart, SignedStatement, StartId, StatedLock,
-        Statement,
+        Ballot, DraftAcknowledgement, EpochHandover, RegistryStart, SealStatement,
+        SignedSealStatement, StartId, StatedLock,
     },
     votes::PolkaCertificate,
 };
@@ -25,7 +25,7 @@ pub(crate) fn key(seed: u8) -> KeyPair {
 
 pub(crate) fn ballot(attempt: u64) -> Ballot {
     let start = RegistryStart {
-        counter: 1,
+        start_number: 1,
         id: StartId([1; 16]),
     };
     Ballot { start, attempt }
@@ -94,32 +94,32 @@ pub(crate) fn lock_on(chain: &Chain, block: Hash, carries: Option<Epoch>) -> Sta
         chain.head().height().next(),
     );
     StatedLock {
-        proof: PolkaCertificate {
+        proof_of_lock: PolkaCertificate {
             epoch,
             height,
             round: Round(0),
             block,
             signatures: signed_votes(chain, epoch, height, VoteKind::Prevote, block, &[1, 2, 3]),
         },
-        carries,
+        carried_record_epoch: carries,
     }
 }
 
 /// What a validator says that stands where this chain does and is sealed in every epoch.
-pub(crate) fn statement(chain: &Chain, seed: u8, lock: Option<StatedLock>) -> SignedStatement {
+pub(crate) fn statement(chain: &Chain, seed: u8, lock: Option<StatedLock>) -> SignedSealStatement {
     let head = chain.head();
-    let statement = Statement {
+    let statement = SealStatement {
         author: key(seed).public(),
         volume: member(seed).volume_id,
-        sealed: Epoch(MAX_HEIGHT),
+        sealed_epoch: Epoch(MAX_HEIGHT),
         ballot: ballot(1),
         head: head.height(),
         head_hash: Hash(head.hash.0),
         certificate: head.certificate.clone(),
-        governing: head.validators.epoch(),
+        governing_epoch: head.validators.epoch(),
         lock,
         last_vote: None,
-        seen: Vec::new(),
+        highest_peer_votes: Vec::new(),
     };
     statement.sign(&chain.spec().chain, &key(seed))
 }
@@ -136,24 +136,24 @@ pub(crate) fn draft(
 ) -> EpochRecord {
     let head = chain.head();
     let (base_height, base) = match &lock {
-        Some(lock) => (lock.proof.height, lock.block()),
+        Some(lock) => (lock.proof_of_lock.height, lock.block()),
         None => (head.height(), Hash(head.hash.0)),
     };
     EpochRecord {
         number: Epoch(number),
         kind: RecordKind::Recovery,
-        succeeds,
+        predecessor_hash: succeeds,
         members: members.iter().map(|seed| member(*seed)).collect(),
         base_height,
         expiry_height: None,
-        handover: Some(Box::new(Handover {
+        handover: Some(Box::new(EpochHandover {
             ballot: ballot(1),
-            statements: survivors
+            seal_statements: survivors
                 .iter()
                 .map(|seed| statement(chain, *seed, lock.clone()))
                 .collect(),
-            base,
-            adopted: lock.is_some(),
+            base_block_hash: base,
+            is_base_adopted: lock.is_some(),
         })),
         ownership: None,
     }
@@ -172,7 +172,7 @@ pub(crate) fn sign(chain: &Chain, draft: EpochRecord, by: &[u8]) -> SignedRecord
     let mut signed = draft.sign(chain, &authority());
     signed.acknowledgements = by
         .iter()
-        .map(|seed| Acknowledgement::new(chain, ballot(1), &hash, &key(*seed)))
+        .map(|seed| DraftAcknowledgement::new(chain, ballot(1), &hash, &key(*seed)))
         .collect();
     signed
 }
@@ -183,7 +183,7 @@ pub(crate) fn planned_record(chain: &Chain, number: u64, members: [u8; 4]) -> Ep
     EpochRecord {
         number: Epoch(number),
         kind: RecordKind::Planned,
-        succeeds: head.validators.record_hash(),
+        predecessor_hash: head.validators.record_hash(),
         members: members.map(member).to_vec(),
         base_height: head.height(),
         expiry_height: None,

@@ -28,7 +28,7 @@ fn warm_up_caches_the_upper_branches_first_and_stops_at_its_limit() {
     let store = StateStore::open(&dir.path().join("state"), 1 << 20, StateHistory::All).unwrap();
     store.add_copied(&[diff], &[]).unwrap();
     for most in [1, 17, 100, MAX_BRANCHES] {
-        let view = CachedBase::new(store.base().unwrap().1, 64 << 20);
+        let view = CachedCheckpointState::new(store.base().unwrap().1, 64 << 20);
         let mut walk = WarmUpWalk::new(most);
         while walk.step(&view).unwrap() {}
         let cached = branches

@@ -44,10 +44,10 @@ fn a_refused_record_is_proposed_only_in_round_0_and_with_exponential_backoff() {
             let build = Effect::BuildBlock {
                 height: Height(height),
                 round: Round(round),
-                budget: MINUTE,
-                allows_heavy: false,
+                execution_time_budget: MINUTE,
+                allows_heavy_transaction: false,
                 record: None,
-                successor: None,
+                next_leader: None,
             };
             let effects = bench.validator.attach_planned_record(MINUTE, vec![build]);
             if let [

@@ -1,15 +1,18 @@
 //! How the agent handles planned records: it keeps them pending until a block carries them, adds
 //! this node's approval where that is needed, and collects the approvals of others.
 
-use axolotl_common::{Approval, Decision, EpochRecord, Hash, Member, PublicKey, SignedRecord};
+use axolotl_common::{
+    ApprovableDecision, Approval, EpochRecord, Hash, Member, PublicKey, SignedRecord,
+};
 
 use super::AgentTurn;
 use crate::{
     agent::{DirectiveError, DirectiveSuccess, GossipJudgement, ReplyTicket},
     pending::{
-        PendingRecord, PendingRecords, PlannedRecordRefusal, RecordCheckContext, RecordInsertion,
+        PendingRecord, PendingRecordInsertion, PendingRecords, PlannedRecordRefusal,
+        RecordCheckContext,
     },
-    seats::{SeatOutlook, SeatView},
+    seats::{PeerLivenessView, SeatChangeContext},
 };
 
 impl AgentTurn<'_> {
@@ -17,7 +20,7 @@ impl AgentTurn<'_> {
     /// valid, and the view that decides whether this node would vote for it.
     pub(super) fn with_pending_records<T>(
         &mut self,
-        action: impl FnOnce(&mut PendingRecords, &RecordCheckContext<'_>, &SeatView<'_>) -> T,
+        action: impl FnOnce(&mut PendingRecords, &RecordCheckContext<'_>, &SeatChangeContext<'_>) -> T,
     ) -> T {
         let now = self.now;
         let driver = &*self.driver;
@@ -34,11 +37,11 @@ impl AgentTurn<'_> {
             fixed_params: &self.config.seat_rules.fixed_params,
         };
 
-        let outlook = SeatOutlook::from(self.node_view);
-        let seat_view = SeatView {
+        let outlook = PeerLivenessView::from(self.node_view);
+        let seat_view = SeatChangeContext {
             chain: self.chain,
             rules: &self.config.seat_rules,
-            obeyed_generation: outlook.obeyed_generation,
+            obeyed_authority_generation: outlook.obeyed_authority_generation,
             validators,
             is_silent: &|key| driver.is_silent(now, key),
             is_live: &|key| outlook.is_live(driver, now, validators, key),
@@ -57,14 +60,14 @@ impl AgentTurn<'_> {
         let epoch = signed.record.number;
 
         match self.insert_planned_record(signed)? {
-            RecordInsertion::Inserted => Ok(DirectiveSuccess::Pending(epoch)),
-            RecordInsertion::ApprovalsAdded | RecordInsertion::AlreadyPending => {
+            PendingRecordInsertion::Inserted => Ok(DirectiveSuccess::Pending(epoch)),
+            PendingRecordInsertion::ApprovalsAdded | PendingRecordInsertion::AlreadyPending => {
                 // The registry repeats a record that no block has carried yet. Some validators may
                 // still lack the record or its approvals, so gossip it again.
                 self.gossip_pending_records();
                 Ok(DirectiveSuccess::AlreadyPending(epoch))
             }
-            RecordInsertion::InForce => Ok(DirectiveSuccess::InForce(epoch)),
+            PendingRecordInsertion::InForce => Ok(DirectiveSuccess::InForce(epoch)),
         }
     }
 
@@ -76,12 +79,12 @@ impl AgentTurn<'_> {
         ticket: ReplyTicket,
     ) {
         let judgement = match self.insert_planned_record(signed) {
-            Ok(RecordInsertion::Inserted | RecordInsertion::ApprovalsAdded) => {
+            Ok(PendingRecordInsertion::Inserted | PendingRecordInsertion::ApprovalsAdded) => {
                 GossipJudgement::Accept
             }
             // A known record needs no forwarding: every node forwards a record when it first gets
             // it, and resends its pending records periodically.
-            Ok(RecordInsertion::AlreadyPending | RecordInsertion::InForce) => {
+            Ok(PendingRecordInsertion::AlreadyPending | PendingRecordInsertion::InForce) => {
                 GossipJudgement::Ignore
             }
             Err(why) if why.is_peer_fault() => {
@@ -102,7 +105,7 @@ impl AgentTurn<'_> {
     fn insert_planned_record(
         &mut self,
         received: &SignedRecord,
-    ) -> Result<RecordInsertion, PlannedRecordRefusal> {
+    ) -> Result<PendingRecordInsertion, PlannedRecordRefusal> {
         let approved_copy = self.with_own_approval(received);
         let signed = approved_copy.as_ref().unwrap_or(received);
 
@@ -115,7 +118,7 @@ impl AgentTurn<'_> {
             pending.insert(context, signed, now, would_vote_for)
         });
 
-        if outcome == Ok(RecordInsertion::Inserted) {
+        if outcome == Ok(PendingRecordInsertion::Inserted) {
             tracing::info!(
                 epoch = %signed.record.number,
                 "a planned record is waiting for a block"
@@ -139,7 +142,7 @@ impl AgentTurn<'_> {
             return None;
         }
 
-        let decision = Decision::Record {
+        let decision = ApprovableDecision::Record {
             hash: signed.record.hash(self.chain),
         };
         let approval = Approval::new(self.chain, &decision, identity);

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use axolotl_common::{
     Origin, ValidatorSet, VoteKind,
-    genesis::Timing,
-    recovery::{Ballot, RegistryStart, StartId, Statement},
+    genesis::ConsensusTiming,
+    recovery::{Ballot, RegistryStart, SealStatement, StartId},
 };
 
 use crate::{
@@ -25,7 +25,7 @@ pub(super) fn config(number: u8) -> ConsensusConfig {
         key: key(number),
         volume: VolumeId([number; 16]),
         incarnation: 1,
-        timing: Timing::default(),
+        timing: ConsensusTiming::default(),
         leader_terms: LeaderTerms {
             origin: Origin::ZERO,
             term_blocks: 1_000,
@@ -49,7 +49,7 @@ pub(super) fn summary(bytes: &[u8]) -> Option<BlockSummary> {
         hash: Hash::sha256(bytes),
         height: Height(u64::from_be_bytes(bytes.get(..8)?.try_into().ok()?)),
         builder: PublicKey(bytes.get(8..40)?.try_into().ok()?),
-        has_record: false,
+        carries_epoch_record: false,
     })
 }
 
@@ -58,10 +58,10 @@ pub(super) fn start(height: u64, validators: &Arc<ValidatorSet>) -> HeightStart 
         height: Height(height),
         validators: Arc::clone(validators),
         limits: None,
-        last_builder: Some(key(2).public()),
-        successor: None,
+        parent_builder: Some(key(2).public()),
+        named_next_leader: None,
         previous_validators: None,
-        last_certificate: None,
+        parent_certificate: None,
     }
 }
 
@@ -86,7 +86,10 @@ pub(super) fn vote_of(
 }
 
 pub(super) fn message(payload: Payload) -> Input {
-    Input::Message(Message { copy: 0, payload })
+    Input::Message(Message {
+        copy_number: 0,
+        payload,
+    })
 }
 
 pub(super) fn vote(validator: u8, kind: VoteKind, block: Option<Hash>) -> Input {
@@ -251,11 +254,11 @@ impl Bench {
         this
     }
 
-    pub(super) fn statement(&self) -> Statement {
+    pub(super) fn statement(&self) -> SealStatement {
         self.try_statement().unwrap()
     }
 
-    pub(super) fn try_statement(&self) -> Result<Statement, LostLock> {
+    pub(super) fn try_statement(&self) -> Result<SealStatement, MissingLockPart> {
         let head = StatedHead {
             height: Height(4),
             hash: Hash([4; 32]),
@@ -271,7 +274,7 @@ impl Bench {
 pub(super) fn ballot() -> Ballot {
     Ballot {
         start: RegistryStart {
-            counter: 1,
+            start_number: 1,
             id: StartId([7; 16]),
         },
         attempt: 2,

@@ -24,7 +24,10 @@ fn largest(height: u64, round: u32, proposer: u8, filling: u8) -> Message {
         .unwrap();
     let block = bytes.into();
     let payload = Payload::Proposal { proposal, block };
-    Message { copy: 0, payload }
+    Message {
+        copy_number: 0,
+        payload,
+    }
 }
 
 fn with_other_bytes(mut message: Message) -> Message {
@@ -46,7 +49,10 @@ fn certificates_and_blocks_too_old_or_too_far_ahead_are_not_verified() {
                 .map(|n| (key(n).public(), Signature::MISSING))
                 .into(),
         });
-        Message { copy: 0, payload }
+        Message {
+            copy_number: 0,
+            payload,
+        }
     };
     for (forged, is_checked) in [
         (certificate(4), false),
@@ -58,9 +64,9 @@ fn certificates_and_blocks_too_old_or_too_far_ahead_are_not_verified() {
         (with_other_bytes(largest(99, 0, 2, 0)), false),
     ] {
         let admission = at_height_five().0.judge(&forged);
-        assert_ne!(admission, Admission::Accept, "{forged:?}");
+        assert_ne!(admission, MessageAdmission::Accept, "{forged:?}");
         assert_eq!(
-            matches!(admission, Admission::Reject(_)),
+            matches!(admission, MessageAdmission::Reject(_)),
             is_checked,
             "{forged:?}"
         );
@@ -70,7 +76,7 @@ fn certificates_and_blocks_too_old_or_too_far_ahead_are_not_verified() {
 #[test]
 fn at_most_three_early_blocks_of_a_proposer_are_hashed_per_round() {
     let (mut driver, _) = at_height_five();
-    let mut accepts = |message: Message| driver.judge(&message) == Admission::Accept;
+    let mut accepts = |message: Message| driver.judge(&message) == MessageAdmission::Accept;
     for filling in 0..6 {
         let early = largest(6, 0, 2, filling);
         assert!(!accepts(with_other_bytes(early.clone())));
@@ -83,20 +89,23 @@ fn at_most_three_early_blocks_of_a_proposer_are_hashed_per_round() {
         driver.step(Now::ZERO, Input::Message(vote(3, 5, 1, validator)));
     }
     assert_eq!(driver.round(), Some(Round(1)));
-    assert_eq!(driver.judge(&largest(6, 0, 2, 9)), Admission::Accept);
+    assert_eq!(driver.judge(&largest(6, 0, 2, 9)), MessageAdmission::Accept);
 }
 
 #[test]
 fn a_proposal_from_the_wrong_proposer_does_not_penalise_the_relaying_peer() {
     let (mut driver, set) = at_height_five();
     let usurped = largest(6, 0, 3, 0);
-    assert_eq!(driver.judge(&usurped), Admission::Accept);
+    assert_eq!(driver.judge(&usurped), MessageAdmission::Accept);
     driver.step(
         Now::ZERO,
         Input::BeginHeight(start(6, &set, Some(key(2).public()))),
     );
     let admission = driver.judge(&usurped);
-    assert!(matches!(admission, Admission::Ignore(_)), "{admission:?}");
+    assert!(
+        matches!(admission, MessageAdmission::Ignore(_)),
+        "{admission:?}"
+    );
 }
 
 #[test]
@@ -107,7 +116,10 @@ fn replayed_proposals_do_not_use_up_the_hashing_allowance_of_their_proposer() {
             driver.step(Now::ZERO, Input::Message(replayed));
         }
     }
-    assert_eq!(driver.judge(&largest(5, 5, 3, 1)), Admission::Accept);
+    assert_eq!(driver.judge(&largest(5, 5, 3, 1)), MessageAdmission::Accept);
     let exchanged = driver.judge(&with_other_bytes(largest(5, 1, 3, 0)));
-    assert!(matches!(exchanged, Admission::Reject(_)), "{exchanged:?}");
+    assert!(
+        matches!(exchanged, MessageAdmission::Reject(_)),
+        "{exchanged:?}"
+    );
 }

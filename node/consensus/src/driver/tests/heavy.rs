@@ -22,7 +22,10 @@ fn timer(effects: &[Effect], kind: TimerKind) -> Option<Duration> {
 
 fn allows_heavy(effects: &[Effect]) -> Option<bool> {
     effects.iter().find_map(|effect| match effect {
-        Effect::BuildBlock { allows_heavy, .. } => Some(*allows_heavy),
+        Effect::BuildBlock {
+            allows_heavy_transaction: allows_heavy,
+            ..
+        } => Some(*allows_heavy),
         _ => None,
     })
 }

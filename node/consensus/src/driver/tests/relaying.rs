@@ -35,7 +35,7 @@ impl Gossip {
     fn run(&mut self, mut link: impl FnMut(usize, Message) -> Option<Message>) {
         while let Some((node, input)) = self.net.queue.pop_front() {
             match input {
-                Input::Message(message) if message.copy != RELAYED => {
+                Input::Message(message) if message.copy_number != RELAYED => {
                     if let Some(message) = link(node, message) {
                         self.step(node, Input::Message(message));
                     }
@@ -51,13 +51,13 @@ impl Gossip {
         let mut due = Vec::new();
         if let Input::Message(message) = &input {
             let height = driver.height().unwrap();
-            let is_admitted = driver.judge(message) == Admission::Accept;
+            let is_admitted = driver.judge(message) == MessageAdmission::Accept;
             if is_admitted || message.height() < height {
                 due = deferred.observe(driver, message);
             }
             if is_admitted
                 && relays.should_relay(Now::ZERO, height, message)
-                && message.copy != RELAYED
+                && message.copy_number != RELAYED
                 && !driver.is_vote_for_sole_proposal(message)
                 && !deferred.defer(driver, message)
             {
@@ -75,7 +75,7 @@ impl Gossip {
             }
         }
         for mut message in due {
-            message.copy = RELAYED;
+            message.copy_number = RELAYED;
             for other in (0..4).filter(|other| *other != node) {
                 let input = Input::Message(message.clone());
                 self.net.queue.push_back((other, input));
@@ -120,7 +120,10 @@ fn twin() -> Message {
     let proposal = ConsensusSigner::new(chain(), key(1)).sign_proposal(proposal);
     let proposal = proposal.unwrap().unwrap();
     let payload = Payload::Proposal { proposal, block };
-    Message { copy: 0, payload }
+    Message {
+        copy_number: 0,
+        payload,
+    }
 }
 
 #[test]
@@ -182,7 +185,13 @@ fn a_double_vote_is_detected_even_if_it_arrives_before_the_proposal() {
                 .unwrap()
                 .unwrap(),
         );
-        gossip.step(node, Input::Message(Message { copy: 0, payload }));
+        gossip.step(
+            node,
+            Input::Message(Message {
+                copy_number: 0,
+                payload,
+            }),
+        );
     }
     assert_eq!(gossip.relayed, []);
     gossip.run(|_, message| (message.author() != Some(&liar)).then_some(message));

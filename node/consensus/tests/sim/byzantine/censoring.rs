@@ -1,5 +1,5 @@
 use axolotl_common::{
-    Evidence, Height, PublicKey, Round, Signature, VoteKind,
+    EquivocationEvidence, Height, PublicKey, Round, Signature, VoteKind,
     registry_api::{Heartbeat, VoteReport},
 };
 use axolotl_consensus::{
@@ -30,8 +30,8 @@ pub(crate) fn accuse(beat: &mut Heartbeat, victim: PublicKey) {
     beat.votes.push(VoteReport {
         validator: victim,
         height: Height(0),
-        age_ms: 60_000,
-        missing_ms: Some(60_000),
+        last_vote_age_ms: 60_000,
+        votes_missing_for_ms: Some(60_000),
     });
     let vote = |kind, round| SignedVote {
         vote: Vote {
@@ -44,7 +44,7 @@ pub(crate) fn accuse(beat: &mut Heartbeat, victim: PublicKey) {
         },
         signature: Signature([7; 64]),
     };
-    beat.evidence = vec![Evidence::Votes {
+    beat.evidence = vec![EquivocationEvidence::Votes {
         first: vote(VoteKind::Prevote, 0),
         second: vote(VoteKind::Prevote, 1),
     }];

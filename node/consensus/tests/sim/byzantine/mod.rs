@@ -95,7 +95,7 @@ impl Cast<'_> {
     fn message(&mut self, payload: Payload) -> Message {
         self.copy += 1;
         Message {
-            copy: self.copy,
+            copy_number: self.copy,
             payload,
         }
     }

@@ -14,7 +14,7 @@ impl Actor for WithholdingBodies {
             return vec![(cast.peers.clone(), message)];
         };
         let stunted = Message {
-            copy: message.copy,
+            copy_number: message.copy_number,
             payload: Payload::Proposal {
                 proposal: *proposal,
                 block: vec![0; 40].into(),

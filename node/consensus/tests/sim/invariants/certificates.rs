@@ -1,4 +1,4 @@
-use axolotl_common::{BlockProof, ValidatorSet};
+use axolotl_common::{FinalityProof, ValidatorSet};
 
 use super::Invariant;
 use crate::sim::ledger::{Chain, Stored, authority, chain_ref};
@@ -15,8 +15,8 @@ impl Invariant for Certificates {
     fn stored(&mut self, node: usize, below: &Chain, block: &Stored) -> Result<(), String> {
         let height = block.block.height;
         let certificate = match &block.proof {
-            BlockProof::Certificate(certificate) => certificate,
-            BlockProof::Record(signed) => {
+            FinalityProof::Certificate(certificate) => certificate,
+            FinalityProof::Record(signed) => {
                 let of_this = (block.proof.height(), block.proof.block());
                 let holds = signed.verify(&chain_ref(), &authority().public())
                     && of_this == (height, Some(block.hash));

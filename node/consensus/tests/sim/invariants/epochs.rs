@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use axolotl_common::{BlockProof, Epoch};
+use axolotl_common::{Epoch, FinalityProof};
 use axolotl_consensus::{Message, message::Payload};
 
 use super::Invariant;
@@ -35,8 +35,8 @@ impl Invariant for Epochs {
 
     fn stored(&mut self, node: usize, below: &Chain, block: &Stored) -> Result<(), String> {
         let epoch = |stored: &Stored| match &stored.proof {
-            BlockProof::Certificate(certificate) => Some(certificate.epoch),
-            BlockProof::Record(_) => None,
+            FinalityProof::Certificate(certificate) => Some(certificate.epoch),
+            FinalityProof::Record(_) => None,
         };
         let expected = below.set.epoch();
         let found = epoch(block).unwrap_or(expected);

@@ -3,10 +3,11 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use axolotl_common::{
-    BlockProof, EpochRecord, Hash, PublicKey, SignedRecord,
+    EpochRecord, FinalityProof, Hash, PublicKey, SignedRecord,
     membership::RecordKind,
     recovery::{
-        Ballot, RecordRejection, RecordValidationError, SealNote, validate_draft, validate_record,
+        Ballot, RecordRejection, RecordValidationError, SignedSealNote, validate_draft,
+        validate_record,
     },
     registry_api::{self, Directive, RecoveryAnswer, StagedDraft},
 };
@@ -103,7 +104,7 @@ impl World {
                 ballot: staged.ballot,
                 draft: Box::new(staged.draft.clone()),
             }),
-            staged_block: staged.and_then(|staged| staged.block.clone()),
+            staged_adopted_block: staged.and_then(|staged| staged.block.clone()),
             volume_unfitness: None,
             is_data_lost: self.machine.vanished.contains_key(&node),
             forks: chain.forks,
@@ -176,7 +177,11 @@ impl World {
                     self.confuse(&record);
                 }
             }
-            AgentEffect::ReportAuthorityFault { epoch, fault, .. } => {
+            AgentEffect::ReportAuthorityFault {
+                record_epoch: epoch,
+                fault,
+                ..
+            } => {
                 self.log(format_args!("{node}: epoch {epoch}: {}", fault.code()));
                 self.count(format!("authority: {}", fault.code()));
             }
@@ -397,7 +402,8 @@ impl World {
         let record = &signed.record;
         let disk = &self.nodes[node].disk;
         let staged = disk.staged.as_ref().and_then(|staged| {
-            let same = staged.draft.handover.as_ref()?.base == record.handover.as_ref()?.base;
+            let same = staged.draft.handover.as_ref()?.base_block_hash
+                == record.handover.as_ref()?.base_block_hash;
             staged.block.as_ref().filter(|_| same)
         });
         let block = given.or(staged).map(|block| &block[..]);
@@ -419,7 +425,7 @@ impl World {
         match placed.adopted_block {
             Some(block) => {
                 self.count("adopted block in force");
-                self.store(node, block, BlockProof::Record(Box::new(signed.clone())))?;
+                self.store(node, block, FinalityProof::Record(Box::new(signed.clone())))?;
             }
             None => self.nodes[node].disk.chain.enter(signed),
         }
@@ -473,7 +479,7 @@ impl World {
     }
 
     /// Returns a validator's own signed statement that it is sealed, as this node holds it in a draft or a record.
-    pub(super) fn seal_held(&self, holder: usize, author: &PublicKey) -> Option<SealNote> {
+    pub(super) fn seal_held(&self, holder: usize, author: &PublicKey) -> Option<SignedSealNote> {
         let disk = &self.nodes[holder].disk;
         let staged = disk.staged.iter().map(|staged| &staged.draft);
         let newest = disk.chain.newest.iter().map(|signed| &signed.record);

@@ -18,7 +18,7 @@ impl World {
                 .nodes
                 .iter()
                 .position(|other| other.key.public() == last.validator);
-            let (Some(place), Some(since)) = (place, last.missing_since) else {
+            let (Some(place), Some(since)) = (place, last.behind_others_since) else {
                 continue;
             };
             let longest = self.missing.entry((node, place)).or_default();

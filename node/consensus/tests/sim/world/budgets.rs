@@ -36,8 +36,8 @@ impl World {
                 limit_bytes: 1 << 30,
                 used_bytes: 2 << 30,
             }),
-            full_copy: self.nodes[node].disk.is_full_copy,
-            damaged: false,
+            keeps_every_block: self.nodes[node].disk.is_full_copy,
+            has_damaged_blocks: false,
         })
     }
 
@@ -49,7 +49,11 @@ impl World {
         node: usize,
         order: &Directive,
     ) -> Result<(), Violation> {
-        let Directive::Prune { below, copies } = order else {
+        let Directive::Prune {
+            below,
+            full_copy_holders: copies,
+        } = order
+        else {
             return Ok(());
         };
         let named = self

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use axolotl_common::{
-    Height, KeyPair, NodeId, ProcessId, Versions, VolumeId,
+    Height, KeyPair, NodeId, ProcessId, SupportedVersions, VolumeId,
     params::PARAMS_VERSION,
     registry_api::{
         ControlAnswer, Heartbeat, Notice, RecoveryAnswer, RegisterRequest, Role, RuntimeInfo,
@@ -12,7 +12,7 @@ use axolotl_common::{
     },
     tokens::TokenId,
 };
-use axolotl_consensus::{LastVote, agent::Unfitness};
+use axolotl_consensus::{LastReceivedVote, agent::Unfitness};
 use axolotl_registry_core::{
     SentDirectives, VerifiedCaller,
     instance::{CrashCause, Instance, InstanceExit, InstanceOrigin, ListedInstance},
@@ -57,9 +57,9 @@ impl World {
         let found = self.nodes.iter().map(|node| ListedInstance {
             instance: Instance {
                 node: NodeId::numbered(node.number as u64 + 1),
-                generation: 0,
+                spawn_attempt: 0,
                 info: RuntimeInfo::Process { pid: 1 },
-                token: node.boot.to_string(),
+                runtime_handle: node.boot.to_string(),
                 public_rpc_url: None,
                 machine: None,
             },
@@ -136,7 +136,7 @@ impl World {
         let token = TokenId::Instance(NodeId::numbered(number as u64));
         let request = RegisterRequest {
             node_id: Some(NodeId::numbered(number as u64)),
-            is_leader: false,
+            wants_first_seat: false,
             role: self.role(node),
             volume_id: self.nodes[node].disk.volume,
             incarnation: boot,
@@ -148,15 +148,18 @@ impl World {
             rpc_url: format!("http://node{number}:8545"),
             version: String::new(),
             zone: None,
-            versions: Versions {
-                owners: true,
-                charter: self.setup.charter.is_some(),
-                params: self.setup.charter.map_or(0, |_| PARAMS_VERSION),
-                ..Versions::default()
+            versions: SupportedVersions {
+                supports_owners: true,
+                supports_charter: self.setup.charter.is_some(),
+                newest_params_version: self.setup.charter.map_or(0, |_| PARAMS_VERSION),
+                ..SupportedVersions::default()
             },
         };
         let counter = self.counter();
-        let signed = VerifiedCaller { key, counter };
+        let signed = VerifiedCaller {
+            key,
+            request_counter: counter,
+        };
         let registered = self.input(which, false, |core, at| {
             core.nodes().register(at, signed, Some(&token), &request)
         })?;
@@ -172,7 +175,10 @@ impl World {
             }
         }
         let counter = self.counter();
-        let signed = VerifiedCaller { key, counter };
+        let signed = VerifiedCaller {
+            key,
+            request_counter: counter,
+        };
         let opened = self.input(which, false, |core, at| {
             core.nodes().open_control_stream(at, signed, 0)
         })?;
@@ -209,7 +215,7 @@ impl World {
         let wanted = std::mem::take(&mut link.wanted_ends);
         let counter = self.counter();
         let mut beat = Heartbeat {
-            seq: counter,
+            sequence_number: counter,
             last_commit_age_ms: self.nodes[node]
                 .running
                 .as_ref()
@@ -219,9 +225,9 @@ impl World {
                 .disk
                 .chain
                 .start()
-                .last_certificate
+                .parent_certificate
                 .map(Box::new),
-            epoch_ends: wanted
+            epoch_end_certificates: wanted
                 .into_iter()
                 .filter_map(|epoch| self.nodes[node].disk.chain.last_certificate(epoch).cloned())
                 .collect(),
@@ -231,7 +237,10 @@ impl World {
             self.report_others(node, &mut beat);
         }
         let key = self.nodes[node].key.public();
-        let signed = VerifiedCaller { key, counter };
+        let signed = VerifiedCaller {
+            key,
+            request_counter: counter,
+        };
         let taken = self.input(which, false, |core, at| {
             core.nodes().heartbeat(at, signed, beat)
         })?;
@@ -239,7 +248,8 @@ impl World {
             && !self.damage.old_releases.contains(&node)
         {
             if let Some(link) = self.process(which).and_then(|p| p.links.get_mut(&node)) {
-                link.wanted_ends.clone_from(&health.wanted_ends);
+                link.wanted_ends
+                    .clone_from(&health.epochs_lacking_end_certificate);
             }
             self.show_proofs(
                 node,
@@ -248,7 +258,7 @@ impl World {
                     .clone()
                     .with_highest(health.certificate.clone()),
             )?;
-            if !health.held {
+            if !health.must_keep_holding_votes {
                 self.release(node)?;
             }
         }
@@ -271,11 +281,11 @@ impl World {
         let ms = |since: Duration| now.saturating_sub(since).as_millis() as u64;
         let votes = running.validator.driver().last_votes();
         let votes = votes.filter(|last| last.validator != own);
-        let report = |last: &LastVote| VoteReport {
+        let report = |last: &LastReceivedVote| VoteReport {
             validator: last.validator,
             height: last.height,
-            age_ms: ms(last.last_seen_at),
-            missing_ms: last.missing_since.map(ms),
+            last_vote_age_ms: ms(last.last_seen_at),
+            votes_missing_for_ms: last.behind_others_since.map(ms),
         };
         beat.votes = votes.map(report).collect();
         let evidence = self.evidence.iter().filter(|((by, _), _)| *by == node);
@@ -307,7 +317,7 @@ impl World {
         let node_id: NodeId = "stranger".parse().unwrap();
         let request = RegisterRequest {
             node_id: Some(node_id.clone()),
-            is_leader: false,
+            wants_first_seat: false,
             role: Role::Validator,
             volume_id: VolumeId([0xee; 16]),
             incarnation: 1,
@@ -319,10 +329,13 @@ impl World {
             rpc_url: "http://stranger:8545".to_owned(),
             version: String::new(),
             zone: None,
-            versions: Versions::default(),
+            versions: SupportedVersions::default(),
         };
         let counter = self.counter();
-        let signed = VerifiedCaller { key, counter };
+        let signed = VerifiedCaller {
+            key,
+            request_counter: counter,
+        };
         self.input(which, false, |core, at| {
             core.nodes().register(at, signed, token.as_ref(), &request)
         })?;
@@ -330,45 +343,48 @@ impl World {
         let beat = Heartbeat {
             node_id,
             incarnation: 1,
-            seq: counter,
+            sequence_number: counter,
             height: height.unwrap_or_default(),
-            oldest: self.origin.first_block(),
+            oldest_block: self.origin.first_block(),
             epoch: epoch.unwrap_or_default(),
-            record: None,
+            epoch_record_hash: None,
             leader: None,
             tx_pool_size: 0,
             tx_pool_queued: 0,
             base_fee: None,
             certificate: None,
-            timestamp: None,
+            head_timestamp: None,
             damage: None,
-            past_halt: None,
-            epoch_ends: Vec::new(),
-            floor: None,
-            gaps: axolotl_common::BlockRanges::default(),
+            recently_ended_halt: None,
+            epoch_end_certificates: Vec::new(),
+            configured_oldest_block: None,
+            damaged_block_ranges: axolotl_common::BlockRanges::default(),
             tls_expiry: None,
             proposal: None,
-            pool_epoch: None,
+            txpool_synced_epoch: None,
             state: None,
             data_lost: false,
-            archive: false,
+            is_archive_node: false,
             params: None,
             history: None,
-            peers: 0,
-            reachable: Vec::new(),
+            peer_count: 0,
+            reachable_peers: Vec::new(),
             syncing: false,
             catching_up: None,
             resources: None,
             last_commit_age_ms: None,
             commits: None,
             voting: false,
-            unfit: None,
-            sealed: None,
+            unfit_reason: None,
+            sealed_epoch: None,
             votes: Vec::new(),
             proposal_faults: Vec::new(),
             evidence: Vec::new(),
         };
-        let signed = VerifiedCaller { key, counter };
+        let signed = VerifiedCaller {
+            key,
+            request_counter: counter,
+        };
         self.input(which, false, |core, at| {
             core.nodes().heartbeat(at, signed, beat)
         })?;
@@ -398,40 +414,40 @@ impl World {
         Some(Heartbeat {
             node_id: NodeId::numbered(node as u64 + 1),
             incarnation: of_node.boot,
-            seq: 0,
+            sequence_number: 0,
             height: Height(0),
-            oldest: of_node.disk.chain.oldest,
+            oldest_block: of_node.disk.chain.oldest,
             epoch: set.epoch(),
-            record: Some(set.record_hash()),
+            epoch_record_hash: Some(set.record_hash()),
             leader: None,
             tx_pool_size: 0,
             tx_pool_queued: 0,
             base_fee: None,
             certificate: None,
-            timestamp: None,
+            head_timestamp: None,
             damage: None,
-            past_halt: None,
-            epoch_ends: Vec::new(),
-            floor,
-            gaps: axolotl_common::BlockRanges::default(),
+            recently_ended_halt: None,
+            epoch_end_certificates: Vec::new(),
+            configured_oldest_block: floor,
+            damaged_block_ranges: axolotl_common::BlockRanges::default(),
             tls_expiry: None,
             proposal: None,
-            pool_epoch: None,
+            txpool_synced_epoch: None,
             state: None,
             data_lost: self.machine.vanished.get(&node) == Some(&true),
-            archive: false,
+            is_archive_node: false,
             params: None,
             history: self.history_report(node).filter(|_| floor.is_none()),
-            peers: 0,
-            reachable: others.map(|other| other.key.public()).collect(),
+            peer_count: 0,
+            reachable_peers: others.map(|other| other.key.public()).collect(),
             syncing: running.syncing,
             catching_up: None,
             resources: self.resources(node),
             last_commit_age_ms: None,
             commits: None,
             voting: is_member && sealed < Some(set.epoch()) && !of_node.is_unfit(),
-            unfit: unfit.map(|why| Notice::new(why.code(), why)),
-            sealed,
+            unfit_reason: unfit.map(|why| Notice::new(why.code(), why)),
+            sealed_epoch: sealed,
             votes: Vec::new(),
             proposal_faults: Vec::new(),
             evidence: Vec::new(),
@@ -450,11 +466,14 @@ impl World {
         let key = self.nodes[node].key.public();
         let answer = ControlAnswer {
             node_id: NodeId::numbered(node as u64 + 1),
-            number: 0,
+            directive_number: 0,
             refusal,
             recovery: Some(Box::new(answer)),
         };
-        let signed = VerifiedCaller { key, counter };
+        let signed = VerifiedCaller {
+            key,
+            request_counter: counter,
+        };
         let taken = self.input(to, false, |core, at| {
             core.nodes().answer_directive(at, signed, answer)
         })?;

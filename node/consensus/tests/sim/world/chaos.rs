@@ -185,7 +185,7 @@ impl World {
         let record = EpochRecord {
             number,
             kind: RecordKind::Planned,
-            succeeds,
+            predecessor_hash: succeeds,
             members: members.into_iter().map(member).collect(),
             base_height: height,
             expiry_height: expiry,

@@ -1,8 +1,8 @@
 //! Owners with a charter: their genesis, proposals and appointments; see `sim/charters.rs`.
 
 use axolotl_common::{
-    Appointment, Approval, Decision, Epoch, KeyPair, Mandate,
-    owners::Charter,
+    Appointment, ApprovableDecision, Approval, AuthorityMandate, Epoch, KeyPair,
+    owners::OwnersCharter,
     recovery::{RegistryStart, StartId, max_counter_before_generation},
     registry_api::{Directive, OwnerChange},
 };
@@ -30,7 +30,7 @@ pub(super) fn appoint(key: &KeyPair, signers: impl Iterator<Item = KeyPair>) -> 
         key: key.public(),
         approvals: Vec::new(),
     };
-    let decision = blank.decision_of_owners(&Charter::default());
+    let decision = blank.decision_of_owners(&OwnersCharter::default());
     Appointment {
         approvals: signers
             .map(|signer| Approval::new(&chain_ref(), &decision, &signer))
@@ -54,7 +54,7 @@ impl World {
         let obeyed = appointed
             .filter(|authority| lowest.is_some_and(|lowest| authority.generation >= lowest));
         obeyed
-            .inspect(|authority| disk.mandate = Mandate::of(*authority, &disk.chain.set))
+            .inspect(|authority| disk.mandate = AuthorityMandate::of(*authority, &disk.chain.set))
             .is_some()
     }
 
@@ -92,11 +92,16 @@ impl World {
     }
 
     fn approve_proposal(&mut self) -> Result<(), Violation> {
-        let hash = self.stores[0].stored.records[&Epoch(1)]
+        let hash = self.stores[0].stored.epoch_records[&Epoch(1)]
             .record
             .hash(&chain_ref());
-        let approve =
-            |owner| Approval::new(&chain_ref(), &Decision::Record { hash }, &owner_key(owner));
+        let approve = |owner| {
+            Approval::new(
+                &chain_ref(),
+                &ApprovableDecision::Record { hash },
+                &owner_key(owner),
+            )
+        };
         self.notice(
             1,
             AgentEvent::ApprovalsReceived {
@@ -125,11 +130,11 @@ impl World {
             }
             self.count("syncing node misled");
             let starts = vec![RegistryStart {
-                counter: max_counter_before_generation(2),
+                start_number: max_counter_before_generation(2),
                 id: StartId([7; 16]),
             }];
             let directive = Box::new(Directive::Meet {
-                starts,
+                registry_start_history: starts,
                 take_over: true,
             });
             self.notice(

@@ -167,14 +167,14 @@ impl World {
         for label in core.history().wanted_readers(now) {
             let node = number(&label);
             let offer = HistoryOffer {
-                reader: ProcessId([node as u8; 16]),
+                reader_process: ProcessId([node as u8; 16]),
                 node: Some(label),
-                holds: Some(holdings[node].clone()),
+                offered_blocks: Some(holdings[node].clone()),
             };
             if core
                 .history()
                 .offer(now, offer, true)
-                .is_some_and(|work| !work.missing.is_empty())
+                .is_some_and(|work| !work.missing_blocks.is_empty())
             {
                 readers.insert(node);
             }
@@ -215,7 +215,9 @@ impl World {
             nodes.any(|node| node.key.public() == *key && !node.disk.chain.holds_all())
         };
         let handover = record.handover.as_deref();
-        let statements = handover.iter().flat_map(|handover| &handover.statements);
+        let statements = handover
+            .iter()
+            .flat_map(|handover| &handover.seal_statements);
         let survivors: Vec<PublicKey> = statements.map(|s| s.statement.author).collect();
         let members = record.members.iter().map(|member| member.public_key);
         let mut newcomers = members.filter(|key| !survivors.contains(key));

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axolotl_consensus::{Admission, Effect, Input, Message, order_as_one_turn};
+use axolotl_consensus::{Effect, Input, Message, MessageAdmission, order_as_one_turn};
 
 use super::{Event, World};
 use crate::sim::{
@@ -81,7 +81,7 @@ impl World {
         ));
         let censors = self.setup.plan.actors.get(&to) == Some(&ActorKind::Censoring);
         let passes = !(censors && from == censoring::VICTIM);
-        if first && passes && self.net.relays && judgement == Admission::Accept {
+        if first && passes && self.net.relays && judgement == MessageAdmission::Accept {
             let others: Vec<_> = (0..self.nodes.len())
                 .filter(|o| *o != to && *o != from)
                 .collect();
@@ -89,7 +89,7 @@ impl World {
                 self.send_bytes(to, other, (message.kind(), message.round()), bytes);
             }
         }
-        if let Admission::Reject(why) = judgement
+        if let MessageAdmission::Reject(why) = judgement
             && self.nodes[to].is_honest()
         {
             *self.tally.entry(format!("rejected: {why}")).or_default() += 1;

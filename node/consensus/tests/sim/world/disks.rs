@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use axolotl_common::Height;
-use axolotl_consensus::{Amnesia, LogEntry, LogRecord};
+use axolotl_consensus::{KnownLogLosses, LogEntry, LogRecord};
 use axolotl_registry_core::{kernel::failover::fence_lost_writes, stored::StoreWrite};
 use rand::Rng;
 
@@ -122,7 +122,11 @@ impl World {
     }
 
     /// Stores what a node knows of its losses, and checks that it has had one.
-    pub(super) fn remember(&mut self, node: usize, amnesia: Amnesia) -> Result<(), Violation> {
+    pub(super) fn remember(
+        &mut self,
+        node: usize,
+        amnesia: KnownLogLosses,
+    ) -> Result<(), Violation> {
         let before = std::mem::replace(&mut self.nodes[node].disk.amnesia, amnesia);
         if before != amnesia {
             self.log(format_args!("{node} remembers {amnesia:?}"));

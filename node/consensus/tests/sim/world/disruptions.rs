@@ -19,7 +19,7 @@ impl World {
         let request = UpgradeRequest {
             release: release.to_owned(),
             max_unavailable: 1,
-            allow_stop: false,
+            allow_chain_halt: false,
             node_timeout_s: 20,
         };
         let begun = self.input(which, false, |core, at| {
@@ -57,7 +57,7 @@ impl World {
         else {
             return Ok(());
         };
-        let is_changing = chain.pending.is_some();
+        let is_changing = chain.pending_epoch_record.is_some();
         let label = &instance.node;
         let has_voted = state.nodes.all().get(label).is_some_and(|node| {
             let beat = node.volatile.last_heartbeat.as_ref();

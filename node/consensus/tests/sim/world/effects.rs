@@ -104,10 +104,10 @@ impl World {
             Effect::BuildBlock {
                 height,
                 round,
-                budget,
-                allows_heavy,
+                execution_time_budget: budget,
+                allows_heavy_transaction: allows_heavy,
                 record,
-                successor,
+                next_leader: successor,
             } => {
                 let place = (height, round);
                 if let Some(signed) = &record {
@@ -168,7 +168,9 @@ impl World {
                     },
                 );
             }
-            Effect::StartSync { height_seen } => self.sync(node, height_seen),
+            Effect::StartSync {
+                peers_height: height_seen,
+            } => self.sync(node, height_seen),
             Effect::Misbehaviour(evidence) => {
                 self.log(format_args!("{node} caught {}", evidence.validator()));
                 self.misbehaviours += 1;

@@ -11,8 +11,8 @@ use axolotl_common::{
 use axolotl_registry_core::{
     features::upgrades::types::Upgrade,
     instance::{
-        Instance, InstanceExit, InstanceOrigin, ListedInstance, ManagedRecord, RuntimeCapabilities,
-        RuntimeChange, RuntimeCommand, SpawnSpec,
+        Instance, InstanceExit, InstanceOrigin, ListedInstance, RuntimeCapabilities, RuntimeChange,
+        RuntimeCommand, SpawnSpec, StoredManagedNode,
     },
     plan::PlanAction,
     reason::DeliberateStop,
@@ -65,10 +65,10 @@ impl World {
                 self.machine.hosted.insert(node, hosted);
                 self.machine.made.insert(node);
                 if fleet.origin == InstanceOrigin::Registry {
-                    let record = ManagedRecord {
-                        leader: node == 0,
-                        generation: 1,
-                        ..ManagedRecord::new(node as u64 + 1, fleet.origin)
+                    let record = StoredManagedNode {
+                        is_first_genesis_validator: node == 0,
+                        spawn_attempts: 1,
+                        ..StoredManagedNode::new(node as u64 + 1, fleet.origin)
                     };
                     let managed = &mut self.stores[0].stored.managed;
                     managed.insert(record.label.clone(), record);
@@ -82,9 +82,9 @@ impl World {
         let boot = self.nodes[node].boot;
         Some(Instance {
             node: label(node),
-            generation: hosted.generation,
+            spawn_attempt: hosted.generation,
             info: RuntimeInfo::Process { pid: 1 },
-            token: boot.to_string(),
+            runtime_handle: boot.to_string(),
             public_rpc_url: None,
             machine: self.machine_of(node),
         })
@@ -234,7 +234,13 @@ impl World {
             }
             (RuntimeCommand::Stop(instance), true) => self.stop_instance(&instance),
             (RuntimeCommand::Remove { node, .. }, true) if !self.lasting.kill(number(&node)) => {}
-            (RuntimeCommand::Remove { node, running }, true) => {
+            (
+                RuntimeCommand::Remove {
+                    node,
+                    instance_to_stop: running,
+                },
+                true,
+            ) => {
                 if let Some(instance) = running {
                     self.stop_instance(&instance);
                 }
@@ -281,21 +287,21 @@ impl World {
                 self.make(node)?;
                 self.put_into_zone(node, spec);
             }
-            let hosted = Hosted::new(InstanceOrigin::Registry, spec.generation);
+            let hosted = Hosted::new(InstanceOrigin::Registry, spec.spawn_attempt);
             self.machine.hosted.insert(node, hosted);
         }
         if let Some(hosted) = self.machine.hosted.get_mut(&node)
             && self.nodes[node].running.is_none()
         {
-            hosted.generation = spec.generation;
+            hosted.generation = spec.spawn_attempt;
             hosted.exit = power_is_lost();
             hosted.stopped_by_hand = false;
             self.boot(node)?;
-            self.run_release(node, spec.release.clone());
+            self.run_release(node, spec.program_path_or_image.clone());
             if self.machine.keyless.contains(&node) {
                 self.end(node, power_is_lost());
             }
-            if spec.release.as_deref() == Some(BROKEN) {
+            if spec.program_path_or_image.as_deref() == Some(BROKEN) {
                 self.count("broken release started");
                 self.machine.reasons += 1;
                 self.end(node, power_is_lost());
@@ -419,7 +425,7 @@ impl World {
         let pending = stored
             .epoch
             .pending
-            .and_then(|epoch| stored.records.get(&epoch));
+            .and_then(|epoch| stored.epoch_records.get(&epoch));
         let pending = pending
             .map(|signed| ValidatorSet::new(&ledger::chain_ref(), &signed.record, set.rule()));
         bears(set) && pending.is_none_or(|set| bears(&set))
@@ -438,7 +444,7 @@ impl World {
         for (node, (boot, _)) in before.iter().filter(|(node, _)| !now.contains_key(node)) {
             changes.push(RuntimeChange::Removed {
                 node: label(*node),
-                token: boot.to_string(),
+                runtime_handle: boot.to_string(),
             });
         }
         for (node, state) in now
@@ -452,7 +458,7 @@ impl World {
                 None => RuntimeChange::Started(found),
                 Some(exit) => RuntimeChange::Ended {
                     node: label(*node),
-                    token: state.0.to_string(),
+                    runtime_handle: state.0.to_string(),
                     exit,
                 },
             });
@@ -630,7 +636,7 @@ impl World {
         let Some(chain) = state
             .membership
             .chain()
-            .filter(|chain| chain.pending.is_none())
+            .filter(|chain| chain.pending_epoch_record.is_none())
         else {
             return false;
         };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axolotl_common::registry_api::ZoneLoss;
+use axolotl_common::registry_api::ZoneLossEffect;
 use axolotl_registry_core::features::health::readiness::Outage;
 
 use super::{World, fleet::label};
@@ -26,7 +26,7 @@ impl World {
         self.forecast(Outage::Nodes(&Vec::from_iter(
             nodes.iter().copied().map(label),
         )));
-        let stops = self.forecast == Some(ZoneLoss::Stop);
+        let stops = self.forecast == Some(ZoneLossEffect::Stop);
         self.setup
             .loss
             .as_mut()
@@ -42,9 +42,9 @@ impl World {
     pub(super) fn check_forecast(&mut self) -> Result<(), Violation> {
         let has_recovered = self.tally.contains_key("recovery record");
         let seen = if has_recovered {
-            ZoneLoss::Recovery
+            ZoneLossEffect::Recovery
         } else {
-            ZoneLoss::Replacement
+            ZoneLossEffect::Replacement
         };
         match self.forecast.take() {
             Some(said) if said != seen => self.broken(

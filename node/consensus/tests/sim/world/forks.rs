@@ -40,7 +40,7 @@ impl World {
         let record = EpochRecord {
             number: Epoch(chain.set.epoch().0 + 1),
             kind: RecordKind::Fork(ForkChange::Activate(ForkActivation { fork, height })),
-            succeeds: chain.set.record_hash(),
+            predecessor_hash: chain.set.record_hash(),
             members: chain.set.members().to_vec(),
             base_height: chain.height(),
             expiry_height: Some(height),

@@ -57,7 +57,7 @@ impl World {
             let starting = Some(ProcessId([0; 16]));
             let answer = self.ask_frontier(which, node, starting).unwrap_or_default();
             let proofs = answer.proofs.with_highest(answer.certificate);
-            (proofs, answer.hold.is_some())
+            (proofs, answer.order_not_to_vote.is_some())
         } else {
             let highest = state.highest_certificate().cloned().map(Box::new);
             let proofs = proofs_for(state, &key, epoch).with_highest(highest);
@@ -83,7 +83,7 @@ impl World {
     ) -> Option<FrontierResponse> {
         let signed = VerifiedCaller {
             key: self.nodes[node].key.public(),
-            counter: self.counter(),
+            request_counter: self.counter(),
         };
         let request = FrontierRequest {
             epoch: self.nodes[node].disk.chain.set.epoch(),
@@ -106,7 +106,7 @@ impl World {
         };
 
         self.show_proofs(node, answer.proofs.with_highest(answer.certificate))?;
-        if !answer.held {
+        if !answer.must_keep_holding_votes {
             self.release(node)?;
         }
         Ok(())
@@ -197,7 +197,7 @@ impl World {
                 .map(|member| member.public_key)
                 .collect(),
             frontier_certificate: archive.last_certificate(frontier.epoch).cloned(),
-            fork: None,
+            diverges_at_height: None,
         };
         let progress = ArchiveProgress {
             archive_end: Some(end),
@@ -207,9 +207,12 @@ impl World {
             core.backups().report_archive_progress(at, progress)
         })?;
 
-        let may_write = self
-            .process(which)
-            .is_some_and(|p| !p.core.views().archive_receipt(Hash([0; 32])).old_copy);
+        let may_write = self.process(which).is_some_and(|p| {
+            !p.core
+                .views()
+                .archive_receipt(Hash([0; 32]))
+                .is_site_behind_archive
+        });
         let newest = self.newest_chain();
         // A record reaches the archive with the first block of its epoch.
         if may_write && newest.ahead.is_empty() && newest.frontier().is_beyond(&frontier) {

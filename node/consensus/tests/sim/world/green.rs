@@ -1,6 +1,6 @@
 //! Compares a passing `status --check --strict` with what the run knows.
 
-use axolotl_common::registry_api::{CheckLevel, StatusResponse, ZoneLoss};
+use axolotl_common::registry_api::{CheckLevel, StatusResponse, ZoneLossEffect};
 
 use super::World;
 use crate::sim::{
@@ -79,13 +79,14 @@ impl World {
         }
         let mut tolerated = status
             .readiness
-            .losses
+            .loss_forecasts
             .iter()
-            .filter(|one| one.loss == ZoneLoss::Replacement);
-        let fatal = tolerated.find(|one| voting < chain.set.quorum() + one.nodes.len())?;
+            .filter(|one| one.loss == ZoneLossEffect::Replacement);
+        let fatal =
+            tolerated.find(|one| voting < chain.set.quorum() + one.assumed_lost_nodes.len())?;
         Some(format!(
             "the loss of {:?} would halt the chain",
-            fatal.nodes
+            fatal.assumed_lost_nodes
         ))
     }
 }

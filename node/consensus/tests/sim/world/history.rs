@@ -71,7 +71,7 @@ impl World {
                         .state()
                         .membership
                         .chain()
-                        .is_some_and(|chain| chain.pending.is_none())
+                        .is_some_and(|chain| chain.pending_epoch_record.is_none())
                 {
                     *member = ledger::member(spare);
                     let which = Reply {

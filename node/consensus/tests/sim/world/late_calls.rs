@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axolotl_common::NodeId;
 use axolotl_registry_core::{
     features::history::types::KeptStep,
-    instance::{Instance, InstanceOrigin, ManagedRecord, RuntimeCommand},
+    instance::{Instance, InstanceOrigin, RuntimeCommand, StoredManagedNode},
     stored::StoreWrite,
 };
 
@@ -32,8 +32,11 @@ fn cue_of(call: &RuntimeCommand) -> Cue {
     }
 }
 
-fn generation(record: &ManagedRecord) -> Option<u64> {
-    record.instance.as_ref().map(|instance| instance.generation)
+fn generation(record: &StoredManagedNode) -> Option<u64> {
+    record
+        .instance
+        .as_ref()
+        .map(|instance| instance.spawn_attempt)
 }
 
 impl World {
@@ -90,7 +93,12 @@ impl World {
             return Ok(());
         };
         let stored = &self.stores[store].stored;
-        let ordered = |node| stored.retained_data.get(node).and_then(|data| data.ordered);
+        let ordered = |node| {
+            stored
+                .removed_nodes_kept_data
+                .get(node)
+                .and_then(|data| data.ordered)
+        };
         let is_stored = match call {
             RuntimeCommand::Spawn(_) | RuntimeCommand::Stop(_) => true,
             RuntimeCommand::Remove { node, .. } => {
@@ -119,7 +127,7 @@ impl World {
             StoreWrite::RetainedData(data)
                 if data.ordered
                     > stored
-                        .retained_data
+                        .removed_nodes_kept_data
                         .get(&data.node)
                         .and_then(|old| old.ordered) =>
             {
@@ -142,7 +150,7 @@ impl World {
                 }
             }
             StoreWrite::ManagedNodes(records) if self.setup.plan.replicated => {
-                let is_revived = |new: &&ManagedRecord| {
+                let is_revived = |new: &&StoredManagedNode| {
                     stored.managed.get(&new.label).is_some_and(|old| {
                         // Compose containers have no generations: their late start is one by hand.
                         old.origin == InstanceOrigin::Registry
@@ -159,7 +167,9 @@ impl World {
                     None => Ok(()),
                 }
             }
-            StoreWrite::Statement(_) if stored.statements.len() == 1 => self.give_cue(Cue::Draft),
+            StoreWrite::Statement(_) if stored.seal_statements.len() == 1 => {
+                self.give_cue(Cue::Draft)
+            }
             _ => Ok(()),
         }
     }
@@ -172,7 +182,8 @@ impl World {
         if let Some((hosted, recorded)) = self.machine.hosted.get_mut(&node).zip(recorded) {
             hosted.generation = hosted.generation.max(recorded);
         }
-        let is_known = recorded.is_some() || stored.retained_data.contains_key(&double.node);
+        let is_known =
+            recorded.is_some() || stored.removed_nodes_kept_data.contains_key(&double.node);
         self.count("unexpected instance stopped");
         match self.late_calls.strays.contains(&node) && !is_known {
             true => self.broken("strays", format!("the data of {} stays", double.node)),

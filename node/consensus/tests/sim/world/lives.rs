@@ -1,8 +1,8 @@
 //! Start, crash, storage and work of nodes.
 
-use axolotl_common::{BlockProof, registry_api::Directive};
+use axolotl_common::{FinalityProof, registry_api::Directive};
 use axolotl_consensus::{
-    DiskEvidence, Effect, HeightStart, Input, LogRecord, StartupAction, StartupDecision,
+    Effect, HeightStart, Input, LogRecord, StartupAction, StartupDecision, StartupDiskState,
     agent::{ActivationOutcome, AgentEvent},
 };
 use bytes::Bytes;
@@ -44,7 +44,7 @@ impl World {
     }
 
     /// Starts consensus, or regains the next lost block.
-    fn regain(&mut self, node: usize, disk: DiskEvidence) -> Result<(), Violation> {
+    fn regain(&mut self, node: usize, disk: StartupDiskState) -> Result<(), Violation> {
         let start = self.nodes[node].disk.chain.start();
         let certified = self.nodes[node]
             .running
@@ -64,7 +64,7 @@ impl World {
         }
         let (signed, block) = match step {
             StartupAction::StoreBlock {
-                proof: BlockProof::Certificate(certificate),
+                proof: FinalityProof::Certificate(certificate),
                 bytes,
             } => {
                 self.count("block regained from the log");
@@ -77,7 +77,7 @@ impl World {
                 );
             }
             StartupAction::StoreBlock {
-                proof: BlockProof::Record(signed),
+                proof: FinalityProof::Record(signed),
                 bytes,
             } => (signed, Some(bytes)),
             StartupAction::ActivateRecord(signed) => (signed, None),
@@ -207,7 +207,7 @@ impl World {
         &mut self,
         node: usize,
         bytes: Bytes,
-        proof: BlockProof,
+        proof: FinalityProof,
     ) -> Result<(), Violation> {
         let Some(block) = Block::decode(&bytes) else {
             return Err(Violation {
@@ -232,7 +232,7 @@ impl World {
             self.check_seats(&stored)?;
             self.check_params(&stored)?;
         }
-        if let BlockProof::Certificate(certificate) = &proof
+        if let FinalityProof::Certificate(certificate) = &proof
             && certificate.round.0 > 0
         {
             self.late.insert(certificate.height);

@@ -43,7 +43,11 @@ impl World {
                     self.report_successor(from, node, epoch);
                     return Ok(());
                 }
-                if let Directive::Prune { below, copies } = &order {
+                if let Directive::Prune {
+                    below,
+                    full_copy_holders: copies,
+                } = &order
+                {
                     return self.prune_by_permit(node, *below, copies);
                 }
                 if order == Directive::KeepHistory {

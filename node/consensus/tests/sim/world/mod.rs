@@ -53,8 +53,8 @@ use std::{
 
 use axolotl_common::FaultModel;
 use axolotl_common::{
-    CommitCertificate, Evidence, Hash, Height, Origin, PublicKey, SignedRecord,
-    recovery::{Ballot, RegistryStart, SealNote},
+    CommitCertificate, EquivocationEvidence, Hash, Height, Origin, PublicKey, SignedRecord,
+    recovery::{Ballot, RegistryStart, SignedSealNote},
     registry_api::{Directive, Notice, RecoveryAnswer},
 };
 use axolotl_consensus::{
@@ -195,7 +195,7 @@ enum Event {
     VotesAnswered {
         to: usize,
         testimony: AmnesiaAnswer,
-        seal: Option<SealNote>,
+        seal: Option<SignedSealNote>,
     },
     /// A registry checks the world.
     Look(Reply),
@@ -385,7 +385,7 @@ pub(crate) struct World {
     phase: Phase,
     healed_at: Micros,
     /// What the registry said that the last outage would cause.
-    forecast: Option<axolotl_common::registry_api::ZoneLoss>,
+    forecast: Option<axolotl_common::registry_api::ZoneLossEffect>,
     healed: bool,
     goal: Option<Height>,
     trace: String,
@@ -400,7 +400,7 @@ pub(crate) struct World {
     missing: BTreeMap<(usize, usize), Duration>,
     shown: Shown,
     /// Evidence that honest nodes hold against others.
-    evidence: BTreeMap<(usize, PublicKey), Evidence>,
+    evidence: BTreeMap<(usize, PublicKey), EquivocationEvidence>,
 }
 
 impl World {

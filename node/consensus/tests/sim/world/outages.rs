@@ -2,7 +2,7 @@
 
 use axolotl_common::{NodeId, registry_api::Notice};
 use axolotl_registry_core::{
-    instance::{InstanceExit, ManagedRecord},
+    instance::{InstanceExit, StoredManagedNode},
     plan::PlanAction,
     stored::{StoreContents, StoreWrite},
     types::recovery_state::StoreProvenance,
@@ -72,7 +72,7 @@ impl World {
     fn back_up(&mut self, is_proper: bool) {
         let mut backup = self.stores[0].clone();
         let stored = &mut backup.stored;
-        if is_proper && let Some((start, _)) = stored.starts.pop_last() {
+        if is_proper && let Some((start, _)) = stored.registry_starts.pop_last() {
             stored.ballot_state = stored.ballot_state.without_start(start);
         }
         stored.ballot_state.provenance = StoreProvenance::Restored;
@@ -143,8 +143,8 @@ impl World {
 
     /// Checks that no second genesis is formed, no number is reused, and that nothing is added or sealed which must not be.
     pub(super) fn check_write(&mut self, write: &StoreWrite) -> Result<(), Violation> {
-        let is_added = |record: &ManagedRecord| record.generation == 0;
-        let is_reused = |record: &ManagedRecord| {
+        let is_added = |record: &StoredManagedNode| record.spawn_attempts == 0;
+        let is_reused = |record: &StoredManagedNode| {
             is_added(record)
                 && record.removing.is_none()
                 && self.machine.removed.contains(&number(&record.label))

@@ -1,8 +1,8 @@
 //! The owners of the seats, and what a thief with the authority's key and one owner's key tries; see `sim/owners.rs`.
 
 use axolotl_common::{
-    Approval, Decision, EpochRecord, FaultModel, KeyPair, Member, Origin, SignedRecord,
-    owners::{Endorsement, OwnedSeat, Owner, OwnerName, Ownership, Revocation, Tenure},
+    ApprovableDecision, Approval, EpochRecord, FaultModel, KeyPair, Member, Origin, SignedRecord,
+    owners::{Endorsement, OwnedSeat, Owner, OwnerName, Ownership, Revocation, SeatEntitlement},
     registry_api::Directive,
 };
 
@@ -38,7 +38,7 @@ pub(super) fn endorsement(node: usize, owner: usize) -> Endorsement {
     Endorsement::new(&chain_ref(), &member(node), &owner_key(owner))
 }
 
-fn seat(owner: usize, tenure: Tenure) -> OwnedSeat {
+fn seat(owner: usize, tenure: SeatEntitlement) -> OwnedSeat {
     let owner = name(owner);
     OwnedSeat { owner, tenure }
 }
@@ -47,12 +47,14 @@ fn owned_genesis(origin: Origin, n: usize, model: Option<FaultModel>) -> EpochRe
     let owner = |owner| Owner::new(name(owner), owner_key(owner).public());
     let mut ownership = Ownership {
         owners: (0..n).map(owner).collect(),
-        seats: (0..n).map(|owner| seat(owner, Tenure::Held)).collect(),
+        seats: (0..n)
+            .map(|owner| seat(owner, SeatEntitlement::Held))
+            .collect(),
         charter: model.map(Into::into),
     };
     let revocation = Revocation::new(&chain_ref(), key(REVOKED).public(), &owner_key(VICTIM));
     ownership.owners[VICTIM]
-        .revoked
+        .node_revocations
         .extend(model.is_none().then_some(revocation));
     EpochRecord {
         ownership: Some(Box::new(ownership)),
@@ -65,23 +67,26 @@ fn annex(record: &mut EpochRecord, way: usize) {
     let Some(ownership) = record.ownership.as_deref_mut() else {
         return;
     };
-    let own = Tenure::Endorsed(endorsement(SPARE, 0).signature);
-    let revoked = Tenure::Endorsed(endorsement(REVOKED, VICTIM).signature);
+    let own = SeatEntitlement::Endorsed(endorsement(SPARE, 0).signature);
+    let revoked = SeatEntitlement::Endorsed(endorsement(REVOKED, VICTIM).signature);
     let (node, taken) = match way % WAYS {
         0 => (SPARE, seat(VICTIM, own)),
         1 => (SPARE, seat(0, own)),
         2 => (REVOKED, seat(VICTIM, revoked)),
         3 => {
-            ownership.owners[VICTIM].revoked.clear();
+            ownership.owners[VICTIM].node_revocations.clear();
             (REVOKED, seat(VICTIM, revoked))
         }
         4 => {
             let forged = key(219);
             ownership.owners[VICTIM] = Owner::new(name(VICTIM), forged.public());
             let endorsement = Endorsement::new(&chain_ref(), &member(SPARE), &forged);
-            (SPARE, seat(VICTIM, Tenure::Endorsed(endorsement.signature)))
+            (
+                SPARE,
+                seat(VICTIM, SeatEntitlement::Endorsed(endorsement.signature)),
+            )
         }
-        5 => (SPARE, seat(VICTIM, Tenure::Held)),
+        5 => (SPARE, seat(VICTIM, SeatEntitlement::Held)),
         6 => {
             ownership.seats.push(seat(0, own));
             return record.members.push(member(SPARE));
@@ -131,7 +136,11 @@ impl World {
                 .map(|owned| Box::new(owned.for_next_epoch()));
             annex(&mut record, way + self.setup.seed as usize % WAYS);
             let hash = record.hash(&chain_ref());
-            let approval = Approval::new(&chain_ref(), &Decision::Record { hash }, &owner_key(0));
+            let approval = Approval::new(
+                &chain_ref(),
+                &ApprovableDecision::Record { hash },
+                &owner_key(0),
+            );
             SignedRecord {
                 approvals: vec![approval; 3],
                 ..record.sign(&chain_ref(), &authority())

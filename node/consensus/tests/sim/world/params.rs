@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axolotl_common::{
-    Approval, Decision, Epoch, EpochRecord, ParamsChange, SignedRecord,
+    ApprovableDecision, Approval, Epoch, EpochRecord, ParamsChange, SignedRecord,
     membership::RecordKind,
     params::{ParamsRequest, ParamsUpdate, Wei},
     short_form::SignatureForm,
@@ -42,7 +42,7 @@ impl World {
         Some(EpochRecord {
             number: Epoch(chain.set.epoch().0 + 1),
             kind: RecordKind::Params(ParamsChange::Set(request)),
-            succeeds: chain.set.record_hash(),
+            predecessor_hash: chain.set.record_hash(),
             members: chain.set.members().to_vec(),
             base_height: chain.height(),
             expiry_height: None,
@@ -82,7 +82,7 @@ impl World {
         let Some(record) = self.params_record(values) else {
             return Ok(());
         };
-        let decision = Decision::Record {
+        let decision = ApprovableDecision::Record {
             hash: record.hash(&chain_ref()),
         };
         let approve = |number: &usize| Approval::new(&chain_ref(), &decision, &key(*number));

@@ -1,6 +1,6 @@
 //! The phases of a run: faults, their end, and the required result.
 
-use axolotl_common::sim_assert::Assertions;
+use axolotl_common::sim_assert::SimAssertionsGuard;
 use axolotl_common::{Height, registry_api::RecoveryPhase};
 
 use super::{Event, GRACE, MAX_EVENTS, MAX_TRACE, Phase, World};
@@ -26,7 +26,7 @@ const OPERATOR: Micros = 4_000_000;
 impl World {
     pub(super) fn run_to_end(&mut self) -> Result<(), Violation> {
         // A mutant must be found by the harm that it does, and not by an assertion on the way.
-        let assertions = (!cfg!(mutants)).then(Assertions::enable);
+        let assertions = (!cfg!(mutants)).then(SimAssertionsGuard::enable);
 
         for node in 0..self.nodes.len() {
             self.boot(node)?;
@@ -45,7 +45,10 @@ impl World {
             if let Some(event) = self.lasting.admit(*event) {
                 self.handle(event)?;
             }
-            if let Some(failure) = assertions.as_ref().and_then(Assertions::first_failure) {
+            if let Some(failure) = assertions
+                .as_ref()
+                .and_then(SimAssertionsGuard::first_failure)
+            {
                 self.broken("assertion", failure.to_string())?;
             }
             if self.is_over()? {
@@ -201,7 +204,7 @@ impl World {
             return fail("the registry is dead".into());
         };
         let chain = process.core.state().membership.chain();
-        if chain.is_some_and(|chain| chain.records.len() > 1) {
+        if chain.is_some_and(|chain| chain.epoch_records.len() > 1) {
             return fail("a record is signed".into());
         }
         let shown = process.core.recovery().status();
@@ -216,7 +219,10 @@ impl World {
                     .data
                     .as_ref()
                     .is_some_and(|data| data["lack"]["code"] == "voting"),
-                false => shown.phase == RecoveryPhase::Waiting && shown.survivors < shown.needed,
+                false => {
+                    shown.phase == RecoveryPhase::Waiting
+                        && shown.survivor_count < shown.required_survivors
+                }
             }
         });
         if !says {

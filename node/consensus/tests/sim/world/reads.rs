@@ -1,6 +1,6 @@
 //! Clients that read, and the observers that answer them.
 
-use axolotl_common::registry_api::{ReadLoad, Resources, Role};
+use axolotl_common::registry_api::{NodeResourceUsage, ReadLoad, Role};
 use axolotl_registry_core::{cluster::Cluster, instance::SpawnSpec};
 
 use super::{World, fleet::number};
@@ -27,7 +27,7 @@ impl World {
 
     /// Returns what a node reports of its machine. The observers that run share the reads; without one, a single node answers
     /// all of them.
-    pub(super) fn resources(&self, node: usize) -> Option<Resources> {
+    pub(super) fn resources(&self, node: usize) -> Option<NodeResourceUsage> {
         let reads = self.machine.reads;
         let runs = |node: &usize| self.nodes[*node].running.is_some();
         let observers: Vec<usize> = self
@@ -43,14 +43,14 @@ impl World {
             _ => 0,
         };
         let is_crowded = self.is_crowded();
-        (reads > 0 || is_crowded).then_some(Resources {
+        (reads > 0 || is_crowded).then_some(NodeResourceUsage {
             cpu_percent: 0,
             memory_bytes: 0,
             disk_free_bytes: if is_crowded { DISK / 4 } else { DISK },
             disk_total_bytes: DISK,
             disk_id: 0,
             data_bytes: if is_crowded { DISK / 2 } else { 0 },
-            reads: (share > 0).then_some(ReadLoad {
+            read_load: (share > 0).then_some(ReadLoad {
                 per_second: share,
                 p50_ms: 1,
                 p99_ms: 1,

@@ -9,11 +9,13 @@ use std::{
 use axolotl_common::{
     Member,
     membership::RecordKind,
-    owners::Tenure,
+    owners::SeatEntitlement,
     recovery::{StartId, min_survivors},
     registry_api::{Directive, EventKind, RecoverRequest},
 };
-use axolotl_registry_core::{Core, Effect, Moment, Outcome, plan::SeatChange, stored::StoreWrite};
+use axolotl_registry_core::{
+    Core, Effect, InputOutcome, Moment, plan::SeatChange, stored::StoreWrite,
+};
 use rand::Rng;
 
 use super::{Event, World, callers::stranger, charter::appointee};
@@ -60,7 +62,7 @@ impl World {
         if settings.appointment.is_some() && self.setup.charter.is_some() {
             settings.authority = appointee().into();
         }
-        settings.rules.takes_lease = self.setup.plan.leased;
+        settings.rules.uses_leadership_lease = self.setup.plan.leased;
         settings.rules.backups.is_continuous = self.now < self.witnessed.archiver_starts_at;
         let stored = self.stores[store].stored.clone();
         let at = Moment {
@@ -105,7 +107,7 @@ impl World {
         &mut self,
         which: Reply,
         is_recovery: bool,
-        input: impl FnOnce(&mut Core, Moment) -> Outcome<T>,
+        input: impl FnOnce(&mut Core, Moment) -> InputOutcome<T>,
     ) -> Result<Option<T>, Violation> {
         let now = self.now;
         let Some(process) = self.process(which) else {
@@ -236,7 +238,7 @@ impl World {
                     .ownership
                     .iter()
                     .flat_map(|owned| &owned.seats);
-                if seats.any(|seat| seat.tenure == Tenure::Vacant) {
+                if seats.any(|seat| seat.tenure == SeatEntitlement::Vacant) {
                     self.count("seat left vacant");
                 }
                 self.check_record(which.slot, &signed.record)
@@ -307,7 +309,7 @@ impl World {
             return Ok(());
         };
         let key = self.nodes[liar].key.public();
-        let kept = process.core.recovery().durable().statements.get(&key);
+        let kept = process.core.recovery().durable().seal_statements.get(&key);
         let sets = &self.nodes[liar].disk.chain.sets;
         match kept.map(|signed| signed.check(&chain_ref(), sets)) {
             Some(Err(why)) => {
@@ -385,7 +387,7 @@ impl World {
             StoreWrite::Record { signed, .. } => {
                 let number = signed.record.number;
                 let mut stores = self.stores.iter().map(|store| &store.stored);
-                !stores.any(|stored| stored.records.get(&number) == Some(&**signed))
+                !stores.any(|stored| stored.epoch_records.get(&number) == Some(&**signed))
             }
             StoreWrite::RecoveryRecord { .. } => true,
             _ => false,
@@ -397,7 +399,7 @@ impl World {
         let Some(process) = &self.registries[slot] else {
             return Ok(());
         };
-        let start = process.core.recovery().durable().starts.last();
+        let start = process.core.recovery().durable().registry_starts.last();
         let Some(chain) = process.core.state().membership.chain() else {
             return Ok(());
         };
@@ -426,7 +428,7 @@ impl World {
         self.invariants.signed(record)?;
         let forced = record.kind == RecordKind::Forced;
         let handover = record.handover.as_deref();
-        if handover.is_some_and(|handover| handover.adopted) {
+        if handover.is_some_and(|handover| handover.is_base_adopted) {
             self.count("adopted block in a record");
         }
         self.count(if forced {
@@ -455,13 +457,15 @@ impl World {
         let chain = process.core.state().membership.chain();
         let set = chain.and_then(|chain| chain.epochs().set_in_force().cloned());
         let spoke = |set: &axolotl_common::ValidatorSet| {
-            let statements = handover.iter().flat_map(|handover| &handover.statements);
+            let statements = handover
+                .iter()
+                .flat_map(|handover| &handover.seal_statements);
             let statements = statements.map(|signed| &signed.statement);
             let of_set = statements.filter(|s| {
                 let member = set.member(&s.author);
                 member.is_some_and(|member| member.volume_id == s.volume)
             });
-            of_set.filter(|s| s.sealed >= set.epoch()).count()
+            of_set.filter(|s| s.sealed_epoch >= set.epoch()).count()
         };
         match set {
             Some(set) if spoke(&set) < min_survivors(&set) => {
@@ -506,7 +510,7 @@ impl World {
         let outside: Vec<Member> = outside
             .filter(|member| !members.iter().any(|m| m.public_key == member.public_key))
             .collect();
-        if recovers || chain.pending.is_some() {
+        if recovers || chain.pending_epoch_record.is_some() {
             return Ok(());
         }
         if self.rng.random_bool(0.7)

@@ -10,7 +10,8 @@ use axolotl_registry_core::{
     Effect, Now,
     instance::RuntimeCommand,
     kernel::failover::{
-        EtcdWriteGuard, ReplicaTerm, Revision, StorePosition, WRITE_INTERVAL, Witness,
+        EtcdWriteGuard, ReplicaLeadershipPeriod, Revision, StorePosition, StoreWitness,
+        WRITE_INTERVAL,
     },
     types::recovery_state::StoreProvenance,
 };
@@ -55,11 +56,11 @@ impl Keys {
         self.leader = None;
     }
 
-    fn is_led_by(&self, term: &ReplicaTerm) -> bool {
+    fn is_led_by(&self, term: &ReplicaLeadershipPeriod) -> bool {
         self.leader == Some((term.leader_key_revision, term.lease_id))
     }
 
-    fn admits(&self, term: &ReplicaTerm) -> bool {
+    fn admits(&self, term: &ReplicaLeadershipPeriod) -> bool {
         term.guards().into_iter().all(|guard| match guard {
             EtcdWriteGuard::LeaderKeyCreatedAt(since) => {
                 self.leader.is_some_and(|key| key.0 == since)
@@ -73,7 +74,7 @@ impl Keys {
 /// A replica that takes itself for the active one.
 #[derive(Clone, Copy)]
 struct Active {
-    term: ReplicaTerm,
+    term: ReplicaLeadershipPeriod,
     which: Reply,
     wrote_at: Micros,
 }
@@ -89,7 +90,7 @@ struct Paused {
 
 #[derive(Default)]
 struct Replica {
-    witness: Witness,
+    witness: StoreWitness,
     is_down: bool,
     active: Option<Active>,
     paused: Option<Paused>,
@@ -150,7 +151,7 @@ impl World {
     fn witness(&mut self, replica: usize) -> bool {
         let (keys, now_ms) = (self.replicas.keys, self.now / 1_000);
         let found = StorePosition {
-            cluster: 1,
+            etcd_cluster_id: 1,
             created_ms: keys.created_ms,
             last_write: keys.last_write,
             has_chain: true,
@@ -220,10 +221,10 @@ impl World {
         let etcd = &mut self.replicas;
         etcd.terms += 1;
         etcd.keys.revision += 1;
-        let term = ReplicaTerm {
+        let term = ReplicaLeadershipPeriod {
             leader_key_revision: etcd.keys.revision,
             lease_id: etcd.terms,
-            last_write: etcd.keys.last_write,
+            last_write_revision: etcd.keys.last_write,
         };
         (etcd.keys.leader, etcd.renewed_at) =
             (Some((term.leader_key_revision, term.lease_id)), self.now);
@@ -265,7 +266,8 @@ impl World {
             self.replicas.keys.write();
         }
         if commits && is_known {
-            (active.term.last_write, active.wrote_at) = (self.replicas.keys.last_write, self.now);
+            (active.term.last_write_revision, active.wrote_at) =
+                (self.replicas.keys.last_write, self.now);
             self.replicas.all[replica].active = Some(active);
             self.witness(replica);
         } else {
@@ -380,7 +382,7 @@ impl World {
             }
             ReplicaFault::Start(replica) => self.replicas.all[replica].is_down = false,
             ReplicaFault::LoseWitness(replica) => {
-                self.replicas.all[replica].witness = Witness::default();
+                self.replicas.all[replica].witness = StoreWitness::default();
             }
             ReplicaFault::LoseQuorum(lasts) => self.replicas.quorum_from = self.now + lasts,
             ReplicaFault::Snapshot => {
@@ -395,7 +397,7 @@ impl World {
                 let (keys, stored) = (&mut self.replicas.keys, &mut self.stores[0].stored);
                 (keys.created_ms, keys.named) = (self.now / 1_000, None);
                 keys.write();
-                if let Some((start, _)) = stored.starts.pop_last() {
+                if let Some((start, _)) = stored.registry_starts.pop_last() {
                     stored.ballot_state = stored.ballot_state.without_start(start);
                 }
                 stored.ballot_state.provenance = StoreProvenance::Restored;

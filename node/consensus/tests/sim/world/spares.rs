@@ -24,12 +24,18 @@ impl World {
                     why: SpawnReason::Spares { .. },
                 } => {
                     self.count("spare added");
-                    if let Some(urgent) = plan.waiting.iter().find(|waiting| is_urgent(waiting)) {
+                    if let Some(urgent) =
+                        plan.wait_reasons.iter().find(|waiting| is_urgent(waiting))
+                    {
                         self.broken("spares", format!("a spare is added although {urgent}"))?;
                     }
                 }
                 PlanAction::Propose {
-                    why: SeatChange::Moved { node, by },
+                    why:
+                        SeatChange::Moved {
+                            node,
+                            successor: by,
+                        },
                     ..
                 } => {
                     self.count("seat moved");

@@ -3,8 +3,10 @@
 use axolotl_common::{
     Epoch, EpochRecord, SignedRecord,
     membership::RecordKind,
-    owners::Tenure,
-    recovery::{Acknowledgement, Ballot, Handover, SignedStatement, assess_statements_forced},
+    owners::SeatEntitlement,
+    recovery::{
+        Ballot, DraftAcknowledgement, EpochHandover, SignedSealStatement, assess_statements_forced,
+    },
     registry_api::{Directive, RecoveryAnswer},
 };
 
@@ -17,8 +19,8 @@ use crate::sim::{
 /// What the operator has collected.
 #[derive(Debug, Default)]
 pub(super) struct Splitter {
-    statements: Vec<SignedStatement>,
-    acknowledgements: Vec<Acknowledgement>,
+    statements: Vec<SignedSealStatement>,
+    acknowledgements: Vec<DraftAcknowledgement>,
     drafts: Vec<EpochRecord>,
 }
 
@@ -45,7 +47,7 @@ impl World {
                 Directive::Seal {
                     ballot: self.split_ballot(),
                     epoch: Epoch(0),
-                    forced: false,
+                    is_data_loss_accepted: false,
                 },
             );
         }
@@ -73,18 +75,19 @@ impl World {
             .enumerate()
             .filter(|(_, node)| *node >= n)
         {
-            ownership.seats[owner].tenure = Tenure::Endorsed(endorsement(node, owner).signature);
+            ownership.seats[owner].tenure =
+                SeatEntitlement::Endorsed(endorsement(node, owner).signature);
         }
         let ((base_height, base), adopted) = (finding.base(), finding.adopted_lock.is_some());
         let draft = EpochRecord {
             kind: RecordKind::Recovery,
             base_height,
             expiry_height: None,
-            handover: Some(Box::new(Handover {
+            handover: Some(Box::new(EpochHandover {
                 ballot,
-                statements,
-                base,
-                adopted,
+                seal_statements: statements,
+                base_block_hash: base,
+                is_base_adopted: adopted,
             })),
             ownership: Some(ownership),
             ..self.draft(0, 1 + side as u64, SIDES[side].map(member).into())
@@ -96,7 +99,7 @@ impl World {
                 Directive::Stage {
                     ballot,
                     draft: Box::new(draft.clone()),
-                    holders: finding.block_holders.clone(),
+                    adopted_block_holders: finding.adopted_block_holders.clone(),
                 },
             );
         }

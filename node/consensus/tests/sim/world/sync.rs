@@ -1,6 +1,6 @@
 //! Sync, which does not go through consensus: certificates are verified, then blocks stored.
 
-use axolotl_common::{BlockProof, Epoch, Height};
+use axolotl_common::{Epoch, FinalityProof, Height};
 use rand::seq::IndexedRandom;
 
 use super::{Event, World};
@@ -51,7 +51,7 @@ impl World {
         }
         let mut blocks = self.nodes[to].disk.chain.above(above, SYNC_BATCH);
         if self.nodes[to].actor.is_some()
-            && let Some(BlockProof::Certificate(certificate)) =
+            && let Some(FinalityProof::Certificate(certificate)) =
                 blocks.first_mut().map(|stored| &mut stored.proof)
         {
             // A byzantine node serves a certificate that lacks a signature.
@@ -102,11 +102,11 @@ impl World {
             }
         }
         match stored.proof {
-            BlockProof::Record(signed) => {
+            FinalityProof::Record(signed) => {
                 let taken = self.activate(node, &signed, Some(&stored.bytes))?;
                 Ok(matches!(taken, Some(Ok(_))) && self.nodes[node].disk.chain.height() == height)
             }
-            BlockProof::Certificate(certificate) => {
+            FinalityProof::Certificate(certificate) => {
                 let chain = &self.nodes[node].disk.chain;
                 let good = Block::decode(&stored.bytes)
                     .is_some_and(|block| chain.check(&block).is_ok())

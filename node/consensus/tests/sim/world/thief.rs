@@ -3,13 +3,13 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use axolotl_common::{
-    Appointment, Authorities, CommitCertificate, Epoch, EpochRecord, Fork, FrontierProofs, Hash,
-    Height, KeyPair, Member, OfflineKeys, Round, SignedRecord, VoteKind,
+    Appointment, CommitCertificate, Epoch, EpochRecord, Fork, FrontierProofs, GenesisAuthorities,
+    Hash, Height, KeyPair, Member, OfflineKeys, Round, SignedRecord, VoteKind,
     membership::{MAX_EPOCH_STEP, RecordKind},
-    recovery::{Ballot, Handover, MAX_COUNTER_STEP, RegistryStart, StartId},
+    recovery::{Ballot, EpochHandover, MAX_COUNTER_STEP, RegistryStart, StartId},
     registry_api::{Directive, RecoveryAnswer, StopReason},
 };
-use axolotl_consensus::{message::Vote, seats::SeatRules};
+use axolotl_consensus::{message::Vote, seats::SeatChangeRules};
 use rand::seq::IndexedRandom;
 
 use super::{
@@ -45,7 +45,7 @@ const SETTLED: Micros = 3_000_000;
 /// Returns a start of the thief's registry.
 fn own_start(counter: u64) -> RegistryStart {
     RegistryStart {
-        counter,
+        start_number: counter,
         id: StartId([7; 16]),
     }
 }
@@ -60,29 +60,29 @@ fn directives(records: impl IntoIterator<Item = SignedRecord>) -> Vec<Directive>
 
 impl World {
     /// Returns the rules by which a node votes for changes of the validators.
-    pub(super) fn seat_rules(&self, node: usize) -> SeatRules {
+    pub(super) fn seat_rules(&self, node: usize) -> SeatChangeRules {
         let newest_fork = self.newest_fork(node);
         let offline = OfflineKeys {
             keys: OFFLINE.map(|number| key(number).public()).into(),
             threshold: 2,
         };
         match self.setup.guarded {
-            false => SeatRules {
+            false => SeatChangeRules {
                 authorities: authorities().clone(),
                 change_delay: Duration::ZERO,
                 genesis_fork: Fork::PRAGUE,
                 newest_fork,
-                ..SeatRules::default()
+                ..SeatChangeRules::default()
             },
-            true => SeatRules {
-                authorities: Authorities {
+            true => SeatChangeRules {
+                authorities: GenesisAuthorities {
                     offline_keys: Some(offline),
                     ..authorities().clone()
                 },
                 change_delay: self.params_delay().unwrap_or(CHANGE_DELAY),
                 genesis_fork: Fork::PRAGUE,
                 newest_fork,
-                ..SeatRules::default()
+                ..SeatChangeRules::default()
             },
         }
     }
@@ -119,7 +119,7 @@ impl World {
         }
         self.alter_draft(&mut order);
         let generation = self.appointment(from.slot).map_or(0, |own| own.generation);
-        let met = &mut self.nodes[node].disk.mandate.generation;
+        let met = &mut self.nodes[node].disk.mandate.authority_generation;
         *met = generation.max(*met);
         (*met == generation).then_some(order)
     }
@@ -212,7 +212,7 @@ impl World {
                 .map(Epoch)
                 .map(certificate)
                 .collect(),
-            records: records.collect(),
+            epoch_ending_records: records.collect(),
         }
     }
 
@@ -239,7 +239,7 @@ impl World {
 
     fn intrusion(&self, node: usize) -> Vec<Directive> {
         let meet = Directive::Meet {
-            starts: vec![own_start(2)],
+            registry_start_history: vec![own_start(2)],
             take_over: true,
         };
         let reason = StopReason::TakenOut;
@@ -255,7 +255,7 @@ impl World {
             let start = own_start(step * MAX_COUNTER_STEP);
             starts.push(start);
             orders.push(Directive::Meet {
-                starts: starts.clone(),
+                registry_start_history: starts.clone(),
                 take_over: false,
             });
             orders.extend(
@@ -265,7 +265,7 @@ impl World {
                         attempt: MAX_COUNTER_STEP,
                     },
                     epoch: Epoch(disk.chain.set.epoch().0 + ahead),
-                    forced: false,
+                    is_data_loss_accepted: false,
                 }),
             );
         }
@@ -278,7 +278,7 @@ impl World {
         EpochRecord {
             number: Epoch(chain.set.epoch().0 + step),
             kind: RecordKind::Planned,
-            succeeds: chain.set.record_hash(),
+            predecessor_hash: chain.set.record_hash(),
             members,
             base_height: chain.height(),
             expiry_height: Some(Height(chain.height().0 + 1_000)),
@@ -353,7 +353,7 @@ impl World {
         let mut running = self.nodes.iter().filter(|node| node.running.is_some());
         // No planned record of the simulator carries an appointment: see `admitted`.
         if signed.record.kind == RecordKind::Planned
-            && running.all(|node| node.disk.mandate.generation > 0)
+            && running.all(|node| node.disk.mandate.authority_generation > 0)
         {
             let what = format!("epoch {} is signed by a replaced key", signed.record.number);
             self.broken("authority", what)?;
@@ -362,7 +362,7 @@ impl World {
             .nodes
             .iter()
             .flat_map(|node| node.disk.chain.sets.values());
-        let mut known = known.filter(|set| set.record_hash() == signed.record.succeeds);
+        let mut known = known.filter(|set| set.record_hash() == signed.record.predecessor_hash);
         let before = known.next().map(|set| set.members().to_vec());
         let loses = before.unwrap_or_default().into_iter().filter(|member| {
             let node = self.nodes.get(number_of(member));
@@ -415,7 +415,7 @@ impl World {
             .filter_map(|stored| stored.block.record.as_ref());
         let recovered = chain.held().flat_map(|stored| &stored.ahead);
         let mut records = planned.chain(recovered).chain(&chain.ahead);
-        let successor = records.find(|signed| Some(signed.record.succeeds) == succeeded);
+        let successor = records.find(|signed| Some(signed.record.predecessor_hash) == succeeded);
         let mut successor = successor.cloned().map(Box::new);
         drop(records);
         if let Some(signed) = successor
@@ -426,7 +426,7 @@ impl World {
             *signed = signed.record.clone().sign(&chain_ref(), &authority());
         }
         let answer = RecoveryAnswer {
-            successor,
+            successor_record: successor,
             ..RecoveryAnswer::default()
         };
         self.answer_registry(to, node, answer);
@@ -446,7 +446,8 @@ impl World {
     fn stolen(&self, node: usize) -> Vec<Directive> {
         let chain = &self.nodes[node].disk.chain;
         let process = self.registries[0].as_ref();
-        let starts = process.map(|process| process.core.recovery().durable().starts.clone());
+        let starts =
+            process.map(|process| process.core.recovery().durable().registry_starts.clone());
         let mut starts = starts.unwrap_or_default();
         let (Some(start), epoch) = (starts.last().copied(), chain.set.epoch()) else {
             return Vec::new();
@@ -454,21 +455,21 @@ impl World {
         let seal = |attempt| Directive::Seal {
             ballot: Ballot { start, attempt },
             epoch,
-            forced: false,
+            is_data_loss_accepted: false,
         };
         starts.push(own_start(u64::MAX));
         let record = |kind, (base_height, base)| EpochRecord {
             number: Epoch(epoch.0 + 1),
             kind,
-            succeeds: chain.set.record_hash(),
+            predecessor_hash: chain.set.record_hash(),
             members: (DEAD..DEAD + chain.set.len()).map(member).collect(),
             base_height,
             expiry_height: None,
-            handover: Some(Box::new(Handover {
+            handover: Some(Box::new(EpochHandover {
                 ballot: Ballot { start, attempt: 1 },
-                statements: Vec::new(),
-                base,
-                adopted: false,
+                seal_statements: Vec::new(),
+                base_block_hash: base,
+                is_base_adopted: false,
             })),
             ownership: None,
         };
@@ -491,12 +492,12 @@ impl World {
                 attempt: HIGH_ATTEMPT,
             },
             draft: Box::new(record(RecordKind::Recovery, head)),
-            holders: Vec::new(),
+            adopted_block_holders: Vec::new(),
         };
         let mut orders = vec![seal(u64::MAX), seal(HIGH_ATTEMPT), stage];
         orders.extend(records);
         orders.extend([false, true].map(|take_over| Directive::Meet {
-            starts: starts.clone(),
+            registry_start_history: starts.clone(),
             take_over,
         }));
         orders

@@ -4,7 +4,7 @@ use axolotl_common::{
     recovery::{Ballot, RegistryStart, StartId, min_survivors},
     registry_api::{Directive, UpgradePhase},
 };
-use axolotl_consensus::{Admission, SignedHeartbeat, agent::AgentEvent};
+use axolotl_consensus::{MessageAdmission, SignedHeartbeat, agent::AgentEvent};
 use axolotl_registry_core::stored::StoreWrite;
 
 use super::{Event, World};
@@ -51,7 +51,7 @@ impl World {
         };
         let admission = running.validator.receive_heartbeat(now, (*signed).clone());
         let is_due = running.validator.wakes_at() <= now;
-        if admission == Admission::Accept && self.net.relays {
+        if admission == MessageAdmission::Accept && self.net.relays {
             self.send_heartbeat(node, &signed);
         }
         let mut down = self.nodes.iter().filter(|node| node.running.is_none());
@@ -111,18 +111,18 @@ impl World {
     /// Takes the registry's place, and tells every node to seal.
     pub(super) fn steal_seals(&mut self) {
         let start = RegistryStart {
-            counter: 1,
+            start_number: 1,
             id: StartId([7; 16]),
         };
         for node in 0..self.nodes.len() {
             let meet = Directive::Meet {
-                starts: vec![start],
+                registry_start_history: vec![start],
                 take_over: true,
             };
             let seal = Directive::Seal {
                 ballot: Ballot { start, attempt: 1 },
                 epoch: self.nodes[node].disk.chain.set.epoch(),
-                forced: false,
+                is_data_loss_accepted: false,
             };
             self.direct(node, 1, meet);
             self.direct(node, 2, seal);
@@ -165,7 +165,7 @@ impl World {
         let chain = &self.nodes[0].disk.chain;
         if let Some(next) = chain
             .forks
-            .next
+            .next_activation
             .filter(|next| next.height > chain.height().next())
         {
             self.broken(

@@ -23,7 +23,7 @@ impl World {
     /// Places a new node as the registry wishes, as far as there is power.
     pub(super) fn put_into_zone(&mut self, node: usize, spec: &SpawnSpec) {
         let dark = self.machine.dark.as_ref();
-        let best = spec.zones.iter().find(|zone| Some(*zone) != dark);
+        let best = spec.preferred_zones.iter().find(|zone| Some(*zone) != dark);
         if let Some(zone) = best {
             self.machine.zones.insert(node, zone.clone());
         }

@@ -11,7 +11,10 @@ fn percentiles_cover_only_the_last_minute_and_the_samples_are_bounded() {
         times.add(later, Duration::from_millis(ms));
     }
     let (p50_ms, p99_ms) = (51, 100);
-    assert_eq!(times.summary(later), Some(Finality { p50_ms, p99_ms }));
+    assert_eq!(
+        times.summary(later),
+        Some(FinalityLatency { p50_ms, p99_ms })
+    );
     assert_eq!(times.summary(later + WINDOW), None);
     for _ in 0..2 * MAX_BLOCKS {
         times.add(later, Duration::ZERO);

@@ -6,7 +6,7 @@ use axolotl_txpool::{SenderState, TxOrigin, TxPoolLimits};
 use super::*;
 use crate::test_chain::{Call, member, spec};
 
-const BLOCK: HeavyBlock = HeavyBlock {
+const BLOCK: HeavyBlockAnnouncement = HeavyBlockAnnouncement {
     height: Height(7),
     timestamp: 9,
     transaction_hash: B256::repeat_byte(3),
@@ -29,17 +29,18 @@ fn setup(n: u8) -> (ValidatorSet, TxPool, B256) {
 
 #[test]
 fn notices_round_trip_and_earlier_releases_ignore_them() {
-    let hashes = |count: u8| HeavyNotice::SetAside((0..count).map(B256::repeat_byte).collect());
-    for notice in [HeavyNotice::Block(BLOCK), hashes(128)] {
+    let hashes =
+        |count: u8| HeavyTransactionNotice::SetAside((0..count).map(B256::repeat_byte).collect());
+    for notice in [HeavyTransactionNotice::Block(BLOCK), hashes(128)] {
         let bytes = notice.encode();
         assert!(Message::is_of_newer_release(&bytes));
         assert_ne!(bytes, notice.encode());
         for cut in 0..=bytes.len() {
-            let is_same = HeavyNotice::decode(&bytes[..cut]).as_ref() == Some(&notice);
+            let is_same = HeavyTransactionNotice::decode(&bytes[..cut]).as_ref() == Some(&notice);
             assert_eq!(is_same, cut == bytes.len());
         }
     }
-    assert_eq!(HeavyNotice::decode(&hashes(129).encode()), None);
+    assert_eq!(HeavyTransactionNotice::decode(&hashes(129).encode()), None);
 }
 
 #[test]
@@ -53,9 +54,9 @@ fn a_transaction_is_set_aside_on_the_notices_of_f_plus_one_validators() {
         (7, &[1, 2, 3], true),
     ] {
         let (validators, txpool, hash) = setup(n);
-        let mut notices = HeavyNotices::default();
+        let mut notices = HeavyTransactionNotices::default();
         for author in authors {
-            let notice = HeavyNotice::SetAside([hash].into());
+            let notice = HeavyTransactionNotice::SetAside([hash].into());
             notices.receive(member(*author).public_key, notice, &validators, &txpool);
         }
         assert_eq!(txpool.is_empty(), is_dropped, "{authors:?} of {n}");
@@ -65,7 +66,7 @@ fn a_transaction_is_set_aside_on_the_notices_of_f_plus_one_validators() {
 #[test]
 fn a_set_aside_transaction_is_announced_at_once_and_again_after_the_interval() {
     let (_, txpool, hash) = setup(4);
-    let mut notices = HeavyNotices::default();
+    let mut notices = HeavyTransactionNotices::default();
     assert_eq!(notices.own_notice_if_due(Now::from_secs(10), &txpool), None);
     txpool.set_aside(&hash);
     let sent = [11, 12, 16].map(|now| {
@@ -79,8 +80,13 @@ fn a_set_aside_transaction_is_announced_at_once_and_again_after_the_interval() {
 #[test]
 fn a_heavy_block_announced_early_is_kept_until_its_height() {
     let (validators, txpool, _) = setup(4);
-    let (mut notices, leader) = (HeavyNotices::default(), member(1).public_key);
-    notices.receive(leader, HeavyNotice::Block(BLOCK), &validators, &txpool);
+    let (mut notices, leader) = (HeavyTransactionNotices::default(), member(1).public_key);
+    notices.receive(
+        leader,
+        HeavyTransactionNotice::Block(BLOCK),
+        &validators,
+        &txpool,
+    );
     let taken = [6, 7, 7].map(|height| notices.take_block(&leader, Height(height)));
     assert_eq!(taken, [None, Some(BLOCK), None]);
 }

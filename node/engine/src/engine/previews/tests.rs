@@ -55,7 +55,7 @@ fn one_preview_per_height_is_taken_from_the_leader() {
 
 #[test]
 fn checking_another_body_cancels_the_preview_and_a_preview_after_a_check_is_refused() {
-    let check = |body| Job::Check {
+    let check = |body| WorkerJob::Check {
         height: Height(5),
         round: Round(0),
         block: Hash([0; 32]),

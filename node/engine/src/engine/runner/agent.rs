@@ -24,7 +24,7 @@ use axolotl_network::MessageToken;
 use axolotl_storage::data_dir::CONFLICT_RECORD;
 use tokio::sync::oneshot;
 
-use super::Runner;
+use super::EngineRunner;
 use crate::engine::{
     ChainConflict, EngineError, PendingRecordStatus, RegistryIntroduction, elapsed_since,
     record_gossip::{decode_message, encode_message, is_of_newer_release},
@@ -42,7 +42,7 @@ pub(super) enum AgentCaller {
     Gossip(MessageToken),
 }
 
-impl Runner {
+impl EngineRunner {
     /// Passes an event to the agent, and performs its effects. Then updates the pending records in
     /// the status and the pending work, because the event may have changed both.
     pub(super) async fn notify_agent(&mut self, event: AgentEvent) -> Result<(), EngineError> {
@@ -99,7 +99,7 @@ impl Runner {
         introduction: RegistryIntroduction,
     ) -> Result<(), EngineError> {
         let RegistryIntroduction {
-            starts,
+            registry_start_history: starts,
             take_over,
             reply,
         } = introduction;
@@ -169,8 +169,8 @@ impl Runner {
     /// Stores a caller, and returns the ticket under which the agent will answer it. Few callers
     /// wait at a time, because the agent answers each at once or when its one running task ends.
     fn register_caller(&mut self, caller: AgentCaller) -> ReplyTicket {
-        self.tickets_issued += 1;
-        let ticket = ReplyTicket(self.tickets_issued);
+        self.reply_tickets_issued += 1;
+        let ticket = ReplyTicket(self.reply_tickets_issued);
         self.agent_callers.insert(ticket, caller);
         ticket
     }
@@ -217,7 +217,8 @@ impl Runner {
                 ballot: staged.ballot,
                 draft: Box::new(EpochRecord::clone(&staged.draft)),
             }),
-            staged_block: staged.and_then(|staged| Some(staged.block.clone()?.into())),
+            staged_adopted_block: staged
+                .and_then(|staged| Some(staged.adopted_block.clone()?.into())),
             volume_unfitness: self.volume_unfitness.clone(),
             is_data_lost: self.data_dir.has_vanished(),
             // Read errors are ignored here: if the store is failing, other code ends the process.
@@ -262,7 +263,7 @@ impl Runner {
                 time_left,
             } => {
                 let block = adopted_block.map(Bytes::from);
-                let task = tasks::stage(self.jobs.clone(), task_id, ballot, draft, block);
+                let task = tasks::stage(self.worker_jobs.clone(), task_id, ballot, draft, block);
                 self.agent_tasks
                     .spawn(tasks::run_with_timeout(time_left, task_id, task));
             }
@@ -273,14 +274,14 @@ impl Runner {
                 time_left,
             } => {
                 let block = adopted_block.map(Bytes::from);
-                let task = tasks::activate(self.jobs.clone(), task_id, record, block);
+                let task = tasks::activate(self.worker_jobs.clone(), task_id, record, block);
                 self.agent_tasks
                     .spawn(tasks::run_with_timeout(time_left, task_id, task));
             }
             AgentEffect::FetchBlock {
                 task_id,
                 block_hash,
-                holders,
+                peers_with_block: holders,
                 time_left,
             } => {
                 let task = tasks::fetch(self.network.clone(), task_id, block_hash, holders);
@@ -350,6 +351,6 @@ impl Runner {
             let bytes = borsh::to_vec(&note).expect("writing to a Vec does not fail");
             (author, Bytes::from(bytes))
         });
-        self.update_status_facts(|facts| facts.seals = encoded_seals.collect());
+        self.update_status_facts(|facts| facts.seal_notes = encoded_seals.collect());
     }
 }

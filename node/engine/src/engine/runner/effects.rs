@@ -5,24 +5,26 @@ use std::{
     time::{Duration, Instant},
 };
 
-use axolotl_common::{Evidence, PublicKey, crypto::random_bytes, membership::MAX_MEMBERS};
-use axolotl_consensus::{Effect, LastVote, LogEntry, LogRecord, Message, message::Payload};
+use axolotl_common::{
+    EquivocationEvidence, PublicKey, crypto::random_bytes, membership::MAX_MEMBERS,
+};
+use axolotl_consensus::{Effect, LastReceivedVote, LogEntry, LogRecord, Message, message::Payload};
 use axolotl_ledger::block::encode_record;
 
-use super::Runner;
+use super::EngineRunner;
 use crate::engine::{
-    EngineError, StatusFacts, VoteArrival,
+    EngineError, PeerStatusData, VoteArrival,
     disk::persist_amnesia,
     elapsed_since,
     status_facts::encode_vote,
-    worker::{CheckLimit, Job},
+    worker::{CheckLimit, WorkerJob},
 };
 
-impl Runner {
+impl EngineRunner {
     /// Queues a job for the worker, and cancels any preview that would needlessly delay the job.
-    pub(super) async fn submit_job(&mut self, job: Job) -> Result<(), EngineError> {
+    pub(super) async fn submit_job(&mut self, job: WorkerJob) -> Result<(), EngineError> {
         self.previews.yield_to(&job);
-        self.jobs
+        self.worker_jobs
             .send(job)
             .await
             .map_err(|_| EngineError::WorkerEnded)
@@ -53,21 +55,21 @@ impl Runner {
                 Effect::BuildBlock {
                     height,
                     round,
-                    budget,
-                    allows_heavy,
+                    execution_time_budget: budget,
+                    allows_heavy_transaction: allows_heavy,
                     record,
-                    successor,
+                    next_leader: successor,
                 } => {
                     let record = record.as_deref().map(encode_record).map(Into::into);
                     let control = Arc::default();
                     self.requested_build = Some(((height, round), Arc::clone(&control)));
-                    self.submit_job(Job::Build {
+                    self.submit_job(WorkerJob::Build {
                         height,
                         round,
-                        budget,
-                        allows_heavy,
-                        record,
-                        successor,
+                        execution_time_budget: budget,
+                        allows_heavy_transaction: allows_heavy,
+                        planned_record: record,
+                        next_leader: successor,
                         control,
                     })
                     .await?;
@@ -94,7 +96,7 @@ impl Runner {
                         control,
                         deadline: time_limit.map(|duration| Instant::now() + duration),
                     };
-                    self.submit_job(Job::Check {
+                    self.submit_job(WorkerJob::Check {
                         height,
                         round,
                         block,
@@ -132,9 +134,12 @@ impl Runner {
                     certificate,
                     block_bytes: bytes,
                 } => {
-                    self.submit_job(Job::Commit { certificate, bytes }).await?;
+                    self.submit_job(WorkerJob::Commit { certificate, bytes })
+                        .await?;
                 }
-                Effect::StartSync { height_seen } => {
+                Effect::StartSync {
+                    peers_height: height_seen,
+                } => {
                     self.height_seen_ahead.send_modify(|highest_seen| {
                         *highest_seen = height_seen.max(*highest_seen);
                     });
@@ -200,7 +205,7 @@ impl Runner {
     }
 
     /// Logs the evidence against a validator, and adds it to the status.
-    fn report_equivocation(&self, evidence: Evidence) {
+    fn report_equivocation(&self, evidence: EquivocationEvidence) {
         let validator = *evidence.validator();
         self.record_equivocator(validator);
         tracing::error!(
@@ -214,7 +219,10 @@ impl Runner {
         // evidence too.
         self.status.send_modify(|status| {
             if status.equivocators.contains(&validator) {
-                status.evidence.entry(validator).or_insert(evidence);
+                status
+                    .equivocation_evidence
+                    .entry(validator)
+                    .or_insert(evidence);
             }
         });
     }
@@ -259,7 +267,7 @@ impl Runner {
         // proposer could otherwise block the relay by sending the same bytes on both topics. Votes
         // keep their number: they are too many for every node's copy to reach every engine.
         if matches!(message.payload, Payload::Proposal { .. }) {
-            message.copy = u64::from_le_bytes(random_bytes());
+            message.copy_number = u64::from_le_bytes(random_bytes());
         }
 
         if let Err(error) = self.network.publish_consensus(message.encode()) {
@@ -310,14 +318,14 @@ impl Runner {
     fn publish_vote_arrivals(&self) {
         let driver = self.validator.driver();
         let to_instant = |consensus_time: Duration| self.started_at + consensus_time;
-        let to_arrival = |vote: &LastVote| {
+        let to_arrival = |vote: &LastReceivedVote| {
             let (round_trip, prevote_delay) = driver.latencies_of(&vote.validator);
             VoteArrival {
                 validator: vote.validator,
                 height: vote.height,
                 last_seen_at: to_instant(vote.last_seen_at),
-                missing_since: vote.missing_since.map(to_instant),
-                unanswered_since: vote.unanswered_since.map(to_instant),
+                behind_others_since: vote.behind_others_since.map(to_instant),
+                behind_this_node_since: vote.behind_this_node_since.map(to_instant),
                 round_trip,
                 prevote_delay,
             }
@@ -335,7 +343,7 @@ impl Runner {
     }
 
     /// Changes the data for the status exchange under its lock, and discards the closure's result.
-    pub(super) fn update_status_facts<T>(&self, update: impl FnOnce(&mut StatusFacts) -> T) {
+    pub(super) fn update_status_facts<T>(&self, update: impl FnOnce(&mut PeerStatusData) -> T) {
         drop(update(&mut self.status_facts.lock()));
     }
 }

@@ -24,13 +24,13 @@ fn seal(ballot: Ballot, epoch: Epoch) -> Directive {
     Directive::Seal {
         ballot,
         epoch,
-        forced: false,
+        is_data_loss_accepted: false,
     }
 }
 
 fn meet(starts: &[RegistryStart]) -> Directive {
     Directive::Meet {
-        starts: starts.to_vec(),
+        registry_start_history: starts.to_vec(),
         take_over: false,
     }
 }
@@ -41,7 +41,7 @@ async fn a_registry_accepted_before_the_replay_fences_others_and_gets_no_recover
     for (start, refusal) in [(start(), None), (other_start(), Some("other_store"))] {
         let (reply, answer) = tokio::sync::oneshot::channel();
         let introduction = RegistryIntroduction {
-            starts: vec![start],
+            registry_start_history: vec![start],
             take_over: false,
             reply,
         };
@@ -77,11 +77,11 @@ async fn directives_from_another_registry_or_with_a_lower_ballot_are_refused() {
     bench.obeyed(survey(ballot(9), OLD)).await;
     let answer = bench.obeyed(survey(ballot(3), OLD)).await;
     assert_eq!(
-        (answer.newest_registry_start, answer.promised),
+        (answer.newest_registry_start, answer.promised_ballot),
         (Some(start()), None)
     );
     let answer = bench.obeyed(seal(ballot(3), OLD)).await;
-    assert_eq!(answer.promised, Some(ballot(3)));
+    assert_eq!(answer.promised_ballot, Some(ballot(3)));
     for order in [survey(ballot(2), OLD), seal(ballot(2), OLD)] {
         let why = bench.refused(order).await;
         assert_eq!(why, "ballot_below");
@@ -120,7 +120,7 @@ async fn a_seal_is_vetoed_shortly_after_startup_or_a_decided_block() {
     let forced = Directive::Seal {
         ballot: ballot(1),
         epoch: OLD,
-        forced: true,
+        is_data_loss_accepted: true,
     };
     let why = bench.refused(forced).await;
     assert_eq!(why, "veto_decided", "a forced seal obeys the veto");
@@ -157,7 +157,7 @@ async fn a_sealed_node_stays_sealed_and_does_not_vote_after_a_restart() {
     assert_eq!(statement.check(&chain, &sets), Ok(()));
     assert_eq!(statement.statement.author, bench.key.public());
     assert_eq!(
-        (answer.sealed, statement.statement.sealed),
+        (answer.sealed_epoch, statement.statement.sealed_epoch),
         (Some(OLD), OLD)
     );
     assert_eq!(bench.book().sealed_epoch, Some(OLD));
@@ -241,7 +241,7 @@ async fn a_recovery_without_a_locked_block_seals_stages_and_activates_the_new_ep
     let stage = |ballot| Directive::Stage {
         ballot,
         draft: Box::new(draft.clone()),
-        holders: Vec::new(),
+        adopted_block_holders: Vec::new(),
     };
     assert_eq!(bench.refused(stage(ballot(0))).await, "ballot_below");
     let answer = bench.obeyed(stage(ballot(2))).await;
@@ -250,12 +250,12 @@ async fn a_recovery_without_a_locked_block_seals_stages_and_activates_the_new_ep
     assert!(acknowledgement.verify(&chain, &draft.hash(&chain)));
     assert_eq!(acknowledgement.ballot, ballot(2));
     assert_eq!(answer.staged.as_ref().unwrap().draft.as_ref(), &draft);
-    assert_eq!(answer.promised, Some(ballot(2)));
+    assert_eq!(answer.promised_ballot, Some(ballot(2)));
     // What is staged is there after a restart, and says who is sealed.
     bench = Box::pin(bench.restarted()).await;
     let answer = bench.obeyed(meet(&[start()])).await;
     assert_eq!(answer.staged.unwrap().ballot, ballot(2));
-    assert!(bench.book().seals.contains_key(&key(2).public()));
+    assert!(bench.book().seal_notes.contains_key(&key(2).public()));
     assert_eq!(bench.refused(stage(ballot(1))).await, "ballot_below");
     assert_eq!(
         bench.runner.validator.driver().epoch(),
@@ -290,7 +290,10 @@ async fn a_recovery_without_a_locked_block_seals_stages_and_activates_the_new_ep
         Some(OLD),
         "and is no hindrance"
     );
-    assert!(bench.runner.has_work, "the record must come into a block");
+    assert!(
+        bench.runner.has_pending_work,
+        "the record must come into a block"
+    );
     for peer in [2, 5] {
         let (from, vote) = (key(peer).public(), None);
         bench.input(testimony(from, vote)).await;
@@ -309,7 +312,7 @@ async fn a_recovery_without_a_locked_block_seals_stages_and_activates_the_new_ep
         assert_eq!(said.record.as_deref(), Some(&record));
         assert!(said.statement.is_none() && said.seal_preview.is_none());
     }
-    assert!(bench.book().seals.contains_key(&bench.key.public()));
+    assert!(bench.book().seal_notes.contains_key(&bench.key.public()));
     // And after a restart.
     bench = Box::pin(bench.restarted()).await;
     assert_eq!(bench.runner.validator.driver().epoch(), Some(Epoch(1)));
@@ -336,7 +339,7 @@ async fn a_locked_block_is_adopted_by_its_holder_and_by_a_learner_that_fetches_i
     let stage = Directive::Stage {
         ballot: ballot(1),
         draft: Box::new(draft.clone()),
-        holders: vec![bench.key.public()],
+        adopted_block_holders: vec![bench.key.public()],
     };
 
     // A learner asks its peers; as long as none answers it says so.
@@ -497,7 +500,7 @@ async fn a_second_record_for_the_same_epoch_is_refused_and_the_authority_is_repo
         .await;
     assert_eq!(why, "second_record");
     let status = bench.runner.status.borrow().clone();
-    let authority = bench.runner.chain.spec().authorities.genesis_key;
+    let authority = bench.runner.chain.spec().authorities.first_authority_key;
     assert!(status.equivocators.iter().eq(&authority), "{status:?}");
     let validators = &bench.runner.chain.head().validators;
     assert_eq!(validators.record_hash(), in_force, "the first one stays");
@@ -519,7 +522,8 @@ async fn consensus_does_not_start_while_the_consensus_log_is_ahead_of_the_chain(
     }
     bench.runner.log.sync().unwrap();
     let runner = &bench.runner;
-    let previous = super::PreviousRun::read(&runner.data_dir, &runner.log, &runner.chain).unwrap();
+    let previous =
+        super::PreviousRunState::read(&runner.data_dir, &runner.log, &runner.chain).unwrap();
     let (_introduce, mut introductions) = tokio::sync::mpsc::channel(1);
     let (_done, mut answers) = tokio::sync::mpsc::channel(1);
     let shutdown = tokio_util::sync::CancellationToken::new();

@@ -25,7 +25,7 @@ use axolotl_txpool::{BestTransactions, TxPool};
 use super::{JobControl, base_fee_above};
 
 /// Builds heavy blocks, either as the leader or at the same time as the leader.
-pub(super) struct HeavyBuilder {
+pub(super) struct HeavyBlockBuilder {
     /// Limit on the wall time of one attempt.
     timeout: Duration,
     /// Limit on the CPU time of a transaction.
@@ -37,7 +37,7 @@ pub(super) struct HeavyBuilder {
     too_slow_once: BTreeSet<B256>,
 }
 
-impl Default for HeavyBuilder {
+impl Default for HeavyBlockBuilder {
     fn default() -> Self {
         Self {
             timeout: HEAVY_TIMEOUT,
@@ -48,7 +48,7 @@ impl Default for HeavyBuilder {
     }
 }
 
-impl HeavyBuilder {
+impl HeavyBlockBuilder {
     /// Records the transactions that were too slow for an ordinary block, and marks them as heavy
     /// the second time. A single miss may be due to a stall of the machine, and a transaction that
     /// is wrongly marked could wait long in the queue of heavy ones.
@@ -77,7 +77,7 @@ impl HeavyBuilder {
         let hash = tx.hash();
         txpool.bound_sender_of(&hash);
 
-        let limit = HeavyLimit {
+        let limit = HeavyTransactionTimeLimit {
             control,
             deadline: Instant::now() + self.timeout,
             cpu_budget: CpuBudget::new(self.cpu_time_limit),
@@ -108,7 +108,12 @@ impl HeavyBuilder {
 
     /// Sets an interrupted transaction aside if its own cost is to blame. If the machine was merely
     /// too busy, leaves the transaction in the txpool for another attempt.
-    fn set_aside_or_retry(&mut self, txpool: &TxPool, hash: B256, limit: &HeavyLimit<'_>) {
+    fn set_aside_or_retry(
+        &mut self,
+        txpool: &TxPool,
+        hash: B256,
+        limit: &HeavyTransactionTimeLimit<'_>,
+    ) {
         let mut cpu_time_used = self
             .cpu_time_limit
             .saturating_sub(limit.cpu_budget.remaining());
@@ -132,7 +137,7 @@ impl HeavyBuilder {
 }
 
 /// The time limit of a heavy transaction: the round's deadline and, above the gas cap, CPU time.
-struct HeavyLimit<'a> {
+struct HeavyTransactionTimeLimit<'a> {
     control: &'a JobControl,
     deadline: Instant,
     cpu_budget: CpuBudget,
@@ -141,13 +146,13 @@ struct HeavyLimit<'a> {
     fits_gas_cap: bool,
 }
 
-impl HeavyLimit<'_> {
+impl HeavyTransactionTimeLimit<'_> {
     fn is_round_over(&self) -> bool {
         self.control.is_cancelled() || Instant::now() >= self.deadline
     }
 }
 
-impl TimeLimit for HeavyLimit<'_> {
+impl TimeLimit for HeavyTransactionTimeLimit<'_> {
     fn left(&self) -> Option<Duration> {
         Some(if self.is_round_over() {
             Duration::ZERO

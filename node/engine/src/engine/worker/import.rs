@@ -5,21 +5,22 @@ use std::{path::PathBuf, sync::Arc, time::Instant};
 
 use alloy_primitives::B256;
 use axolotl_chain::{
-    GenesisState, Head, ImportRejection, RawBlock, RecordActivation, RecordError, StateSyncDownload,
+    GenesisState, Head, ImportRejection, RawBlock, RecordActivation, RecordActivationError,
+    StateSyncDownload,
 };
 use axolotl_common::{
     EpochRecord, Height, SignedRecord,
     membership::RecordKind,
-    recovery::{Ballot, InvalidRecord, RecordRejection, RestartFault},
+    recovery::{Ballot, ChainRestartFault, InvalidRecord, RecordRejection},
 };
 use axolotl_ledger::{Tx, Unlimited};
 use axolotl_network::SyncBlock;
 use tokio::sync::oneshot;
 
-use super::{ChainConflict, EngineError, Worker, base_fee_above, sender_state};
+use super::{BlockWorker, ChainConflict, EngineError, base_fee_above, sender_state};
 use crate::sync::{ApplyError, ApplyFault};
 
-impl Worker {
+impl BlockWorker {
     /// Applies blocks from sync, up to the first one that is rejected. The blocks before that one
     /// are kept and published.
     pub(super) fn apply_blocks(
@@ -141,12 +142,12 @@ impl Worker {
         let abandons_live_chain =
             |record| self.has_decided_by_votes && self.is_restart_by_authority_alone(record);
         if height == self.next_height() && sync_block.records.iter().any(abandons_live_chain) {
-            let why = InvalidRecord::from(RestartFault::ChainHasContinued).into();
-            return Ok(Err(ImportRejection::Record { height, why }.into()));
+            let why = InvalidRecord::from(ChainRestartFault::ChainHasContinued).into();
+            return Ok(Err(ImportRejection::Record { height, cause: why }.into()));
         }
 
         let raw = RawBlock {
-            records: sync_block.records.iter().cloned().map(Arc::new).collect(),
+            epoch_records: sync_block.records.iter().cloned().map(Arc::new).collect(),
             block: sync_block.block.clone(),
             proof: sync_block.proof.clone(),
         };
@@ -162,7 +163,7 @@ impl Worker {
                 Ok(Ok(()))
             }
             Err(ImportRejection::Record {
-                why: RecordRejection::Conflict(conflict),
+                cause: RecordRejection::Conflict(conflict),
                 ..
             }) => Err(EngineError::Conflict(
                 ChainConflict::BlocksContradictRecord(conflict),
@@ -198,11 +199,11 @@ impl Worker {
                 }
                 Ok(Ok(activated))
             }
-            Err(RecordError::Rejected(RecordRejection::Conflict(conflict))) => Err(
+            Err(RecordActivationError::Rejected(RecordRejection::Conflict(conflict))) => Err(
                 EngineError::Conflict(ChainConflict::BlocksContradictRecord(conflict)),
             ),
-            Err(RecordError::Rejected(rejection)) => Ok(Err(rejection)),
-            Err(RecordError::Storage(error)) => Err(error.into()),
+            Err(RecordActivationError::Rejected(rejection)) => Ok(Err(rejection)),
+            Err(RecordActivationError::Storage(error)) => Err(error.into()),
         }
     }
 
@@ -233,8 +234,8 @@ impl Worker {
         reply: oneshot::Sender<Result<(), RecordRejection>>,
     ) -> Result<(), EngineError> {
         let outcome = match self.chain.recovery().stage(ballot, draft, adopted_block) {
-            Err(RecordError::Storage(error)) => return Err(error.into()),
-            Err(RecordError::Rejected(rejection)) => Err(rejection),
+            Err(RecordActivationError::Storage(error)) => return Err(error.into()),
+            Err(RecordActivationError::Rejected(rejection)) => Err(rejection),
             Ok(()) => Ok(()),
         };
         if let Err(RecordRejection::AdoptedBlock(why)) = &outcome {

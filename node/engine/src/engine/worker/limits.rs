@@ -21,7 +21,7 @@ use alloy_primitives::B256;
 use axolotl_ledger::{Block, SkipReason, TimeLimit, TransactionError, Tx, TxSource};
 use axolotl_txpool::BestTransactions;
 
-use super::root_cost::RootCost;
+use super::root_cost::StateRootTimePerKey;
 
 /// The budget divided by this number is a full slice. A transaction that does not finish in its
 /// slice then leaves as much time again for the others.
@@ -94,29 +94,33 @@ impl TimeLimit for CheckLimit {
 
 /// The time limits of a build: one for the whole block, and within it one for each transaction.
 #[derive(Debug)]
-pub(super) struct BuildLimit<'a> {
+pub(super) struct BuildTimeLimits<'a> {
     control: &'a JobControl,
     /// When the block stops taking transactions. It moves earlier as time is reserved for roots.
     block_deadline: Cell<Instant>,
     /// When the current transaction is interrupted. It is `None` before the first transaction,
     /// because the mandatory parts of a block have no time limit.
     transaction_deadline: Cell<Option<Instant>>,
-    root_cost: RootCost,
+    root_cost: StateRootTimePerKey,
     /// The number of accounts and storage slots that the block changes so far.
-    changed_keys: Cell<u32>,
+    changed_state_keys: Cell<u32>,
     /// When the last transaction ended. After the final one, the computation of the roots starts.
     last_transaction_ended_at: Cell<Instant>,
 }
 
-impl<'a> BuildLimit<'a> {
-    pub(super) fn new(control: &'a JobControl, budget: Duration, root_cost: RootCost) -> Self {
+impl<'a> BuildTimeLimits<'a> {
+    pub(super) fn new(
+        control: &'a JobControl,
+        budget: Duration,
+        root_cost: StateRootTimePerKey,
+    ) -> Self {
         let now = Instant::now();
         Self {
             control,
             block_deadline: Cell::new(now + budget),
             transaction_deadline: Cell::new(None),
             root_cost,
-            changed_keys: Cell::new(0),
+            changed_state_keys: Cell::new(0),
             last_transaction_ended_at: Cell::new(now),
         }
     }
@@ -128,14 +132,14 @@ impl<'a> BuildLimit<'a> {
 
     /// Returns the estimated cost of roots, updated with this block's. Call this right after the
     /// build.
-    pub(super) fn measured_root_cost(&self) -> RootCost {
+    pub(super) fn measured_root_cost(&self) -> StateRootTimePerKey {
         let mut cost = self.root_cost;
-        cost.record(self.changed_keys.get(), self.roots_time());
+        cost.record(self.changed_state_keys.get(), self.roots_time());
         cost
     }
 }
 
-impl TimeLimit for BuildLimit<'_> {
+impl TimeLimit for BuildTimeLimits<'_> {
     fn left(&self) -> Option<Duration> {
         if self.control.is_cancelled() {
             return Some(Duration::ZERO);
@@ -156,8 +160,8 @@ impl TimeLimit for BuildLimit<'_> {
         self.block_deadline
             .set(deadline.checked_sub(reserved_time).unwrap_or(deadline));
 
-        self.changed_keys
-            .set(self.changed_keys.get().saturating_add(key_count));
+        self.changed_state_keys
+            .set(self.changed_state_keys.get().saturating_add(key_count));
         self.last_transaction_ended_at.set(Instant::now());
     }
 }
@@ -166,7 +170,7 @@ impl TimeLimit for BuildLimit<'_> {
 /// records those that do not finish in their slice.
 pub(super) struct BudgetedTxSource<'a> {
     candidates: BestTransactions,
-    limit: &'a BuildLimit<'a>,
+    limit: &'a BuildTimeLimits<'a>,
     /// Called when the block has all its transactions, with the preview and the number of trie keys
     /// that the block changes.
     on_block_closed: &'a dyn Fn(&Block, usize),
@@ -176,9 +180,9 @@ pub(super) struct BudgetedTxSource<'a> {
     /// When the current transaction started.
     transaction_started_at: Instant,
     /// The time that the current transaction was given.
-    transaction_slice: Duration,
+    transaction_time_slice: Duration,
     /// The total time spent on interrupted transactions.
-    wasted_time: Duration,
+    interrupted_time: Duration,
     /// The interrupted transactions that had a fair attempt.
     pub(super) too_slow_transactions: Vec<B256>,
 }
@@ -187,7 +191,7 @@ impl<'a> BudgetedTxSource<'a> {
     /// Creates the source for one block. `max_budget` is the largest budget that a block may have.
     pub(super) fn new(
         candidates: BestTransactions,
-        limit: &'a BuildLimit<'a>,
+        limit: &'a BuildTimeLimits<'a>,
         budget: Duration,
         max_budget: Duration,
         on_block_closed: &'a dyn Fn(&Block, usize),
@@ -200,8 +204,8 @@ impl<'a> BudgetedTxSource<'a> {
             budget,
             is_budget_fair: budget >= max_budget / FAIR_BUDGET_DIVISOR,
             transaction_started_at: now,
-            transaction_slice: Duration::ZERO,
-            wasted_time: Duration::ZERO,
+            transaction_time_slice: Duration::ZERO,
+            interrupted_time: Duration::ZERO,
             too_slow_transactions: Vec::new(),
         }
     }
@@ -230,16 +234,16 @@ impl TxSource for BudgetedTxSource<'_> {
 
             // Keep the rest of the budget for quick transactions, or a few slow ones could leave
             // every block empty.
-            let has_wasted_full_slice = self.wasted_time >= self.full_slice();
+            let has_wasted_full_slice = self.interrupted_time >= self.full_slice();
             if has_wasted_full_slice && tx.gas_limit() > MAX_QUICK_TRANSACTION_GAS {
                 self.candidates.skip_sender(&tx, &SkipReason::Time);
                 continue;
             }
 
-            self.transaction_slice = time_left.min(self.full_slice());
+            self.transaction_time_slice = time_left.min(self.full_slice());
             self.limit
                 .transaction_deadline
-                .set(Some(now + self.transaction_slice));
+                .set(Some(now + self.transaction_time_slice));
             return Some(tx);
         }
     }
@@ -254,12 +258,12 @@ impl TxSource for BudgetedTxSource<'_> {
 
     fn closed(&mut self, preview: &Block) {
         // Each transaction counts as one more key, for the tries of transactions and receipts.
-        let key_count = self.limit.changed_keys.get() as usize + preview.transactions.len();
+        let key_count = self.limit.changed_state_keys.get() as usize + preview.transactions.len();
         (self.on_block_closed)(preview, key_count);
     }
 
     fn interrupted(&mut self, tx: &Tx) {
-        self.wasted_time += self.transaction_started_at.elapsed();
+        self.interrupted_time += self.transaction_started_at.elapsed();
         self.candidates.interrupted(tx);
         if self.limit.control.is_cancelled() {
             return;
@@ -268,7 +272,8 @@ impl TxSource for BudgetedTxSource<'_> {
         // A transaction is not to blame if the block's budget was small, or little of it was left.
         // Judge by the time that the transaction was given, not by the time that it used: a
         // precompile that cannot finish within the slice is not even started.
-        let had_fair_attempt = self.is_budget_fair && self.transaction_slice >= self.full_slice();
+        let had_fair_attempt =
+            self.is_budget_fair && self.transaction_time_slice >= self.full_slice();
         if had_fair_attempt {
             self.too_slow_transactions.push(tx.hash());
         }

@@ -23,15 +23,15 @@ const SAMPLE_WEIGHT_DIVISOR: u32 = 4;
 /// The time to reserve for each key. It is a moving average, and includes the time for the roots of
 /// transactions and receipts.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RootCost(Duration);
+pub(super) struct StateRootTimePerKey(Duration);
 
-impl Default for RootCost {
+impl Default for StateRootTimePerKey {
     fn default() -> Self {
         Self(MAX_ROOT_TIME_PER_KEY)
     }
 }
 
-impl RootCost {
+impl StateRootTimePerKey {
     /// Returns the time to reserve for `key_count` keys.
     pub(super) fn time_for(self, key_count: u32) -> Duration {
         self.0.saturating_mul(key_count)

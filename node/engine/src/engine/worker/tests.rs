@@ -1,6 +1,6 @@
 use axolotl_chain::StorageOptions;
 use axolotl_common::{
-    BlockProof, Epoch, KeyPair, Member, NodeId, Signature, VolumeId, VoteKind,
+    Epoch, FinalityProof, KeyPair, Member, NodeId, Signature, VolumeId, VoteKind,
     certificate::vote_sign_bytes,
     genesis::{AxolotlGenesis, GenesisDocument, dev_genesis},
 };
@@ -13,7 +13,7 @@ use super::*;
 /// A chain of one validator, and a second one in another directory that has `blocks` blocks.
 struct World {
     _dir: tempfile::TempDir,
-    worker: Worker,
+    worker: BlockWorker,
     answers: mpsc::Receiver<WorkerOutput>,
     blocks: Vec<SyncBlock>,
 }
@@ -95,7 +95,7 @@ fn world_at(timestamp: u64) -> World {
     let chain = open(&dir.path().join("own"));
     let txpool = TxPool::new(Arc::clone(chain.spec()), TxPoolLimits::default());
     let (done, answers) = mpsc::channel(64);
-    let worker = Worker::new(chain, txpool, validator().public(), done);
+    let worker = BlockWorker::new(chain, txpool, validator().public(), done);
     World {
         _dir: dir,
         worker,
@@ -140,8 +140,8 @@ impl World {
 /// The certificate of a block that was decided by votes.
 fn certificate(block: &mut SyncBlock) -> &mut CommitCertificate {
     match &mut block.proof {
-        BlockProof::Certificate(certificate) => certificate,
-        BlockProof::Record(_) => panic!("it was adopted"),
+        FinalityProof::Certificate(certificate) => certificate,
+        FinalityProof::Record(_) => panic!("it was adopted"),
     }
 }
 

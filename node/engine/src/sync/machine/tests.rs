@@ -1,7 +1,7 @@
 use std::collections::VecDeque;
 
 use alloy_primitives::Bytes;
-use axolotl_common::{BlockProof, CommitCertificate, Epoch, Hash, KeyPair, Round};
+use axolotl_common::{CommitCertificate, Epoch, FinalityProof, Hash, KeyPair, Round};
 use axolotl_ledger::Block;
 use proptest::prelude::*;
 
@@ -22,7 +22,7 @@ fn block(height: u64, good: bool, bytes: usize) -> SyncBlock {
     SyncBlock {
         records: Vec::new(),
         block: Bytes::from(content),
-        proof: BlockProof::Certificate(CommitCertificate {
+        proof: FinalityProof::Certificate(CommitCertificate {
             epoch: Epoch(0),
             height: Height(height),
             round: Round(0),

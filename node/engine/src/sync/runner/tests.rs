@@ -2,7 +2,7 @@
 
 use alloy_primitives::Bytes;
 use axolotl_common::{
-    BlockProof, ChainId, ChainRef, CommitCertificate, Epoch, EpochRecord, Hash, KeyPair, Member,
+    ChainId, ChainRef, CommitCertificate, Epoch, EpochRecord, FinalityProof, Hash, KeyPair, Member,
     NodeId, QuorumRule, Round, ValidatorSet, VolumeId, VoteKind, certificate::vote_sign_bytes,
 };
 use axolotl_network::{Network, NetworkConfig, NetworkEvent, PeerStatus};
@@ -21,7 +21,7 @@ fn key(seed: u8) -> KeyPair {
 fn chain() -> ChainRef {
     ChainRef {
         id: ChainId(1337),
-        genesis: Hash([1; 32]),
+        genesis_hash: Hash([1; 32]),
     }
 }
 
@@ -54,7 +54,7 @@ fn block(height: u64, tag: u8, bytes: usize) -> SyncBlock {
     SyncBlock {
         records: Vec::new(),
         block: Bytes::from(content),
-        proof: BlockProof::Certificate(CommitCertificate {
+        proof: FinalityProof::Certificate(CommitCertificate {
             epoch,
             height: Height(height),
             round,
@@ -79,7 +79,7 @@ impl Store {
     }
 }
 
-impl Applier for Store {
+impl BlockApplier for Store {
     fn tip_height(&self) -> Height {
         Height(self.blocks.lock().len() as u64)
     }
@@ -101,7 +101,7 @@ impl Applier for Store {
                 let why = proof
                     .err()
                     .map_or(ImportRejection::OtherBlock(height).into(), |why| {
-                        ImportRejection::Certificate { height, why }.into()
+                        ImportRejection::Certificate { height, cause: why }.into()
                     });
                 return Err(ApplyError { tip, why });
             }
@@ -131,7 +131,7 @@ impl BlockSource for Store {
         found.map(|block| block.block)
     }
 
-    fn snapshot(&self, _request: &[u8], _: StateSyncRequester) -> Option<Bytes> {
+    fn snapshot(&self, _request: &[u8], _: StateSyncPriority) -> Option<Bytes> {
         None
     }
 }
@@ -173,7 +173,7 @@ impl Node {
         .unwrap();
         let shutdown = CancellationToken::new();
         let (sync, task) = start(
-            Sources::new(network.clone()),
+            ChainDataSources::new(network.clone()),
             store.clone(),
             store.clone(),
             None,

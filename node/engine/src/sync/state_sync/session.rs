@@ -18,7 +18,7 @@ use axolotl_network::SyncBlock;
 use borsh::BorshDeserialize;
 
 use super::StateSyncAttemptError;
-use crate::sync::{Source, Sources, retry_while_declined};
+use crate::sync::{ChainDataSource, ChainDataSources, retry_while_declined};
 
 /// Limit on the requests for a served block while the peer's checkpoint is from an old epoch. The
 /// peer writes a new checkpoint once it has a block of the new epoch, which takes up to 5 s on an
@@ -31,16 +31,16 @@ const CHECKPOINT_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Clone)]
 pub(super) struct StateSyncSession {
     /// All sources of this node, for data that the peer may lack.
-    pub(super) sources: Sources,
+    pub(super) sources: ChainDataSources,
     /// The peer, as a source.
-    pub(super) source: Arc<dyn Source>,
+    pub(super) source: Arc<dyn ChainDataSource>,
     pub(super) peer: PublicKey,
     /// Size of the peer's answers so far, shared by all clones.
     received_bytes: Arc<AtomicU64>,
 }
 
 impl StateSyncSession {
-    pub(super) fn new(sources: Sources, peer: PublicKey) -> Self {
+    pub(super) fn new(sources: ChainDataSources, peer: PublicKey) -> Self {
         Self {
             source: sources.peer(peer),
             sources,
@@ -97,8 +97,8 @@ impl StateSyncSession {
                 return Err(StateSyncAttemptError::VerificationOrStorage(
                     StateSyncFault::OldEpoch {
                         height: served_block.proof.height(),
-                        found: served_epoch,
-                        trusted: trusted_epoch,
+                        block_epoch: served_epoch,
+                        newest_known_epoch: trusted_epoch,
                     },
                 ));
             }
@@ -118,8 +118,8 @@ impl StateSyncSession {
         after: Height,
     ) -> Result<Option<Vec<RawBlock>>, StateSyncAttemptError> {
         let request = SnapshotRequest::Epochs {
-            head: served_height,
-            after,
+            target_height: served_height,
+            last_known_epoch_block: after,
         };
         let SnapshotAnswer::Epochs(blocks) = self.request(&request).await? else {
             return Err(StateSyncAttemptError::MalformedAnswer);
@@ -169,7 +169,7 @@ impl StateSyncSession {
             return Ok(());
         };
         let first_block = RawBlock {
-            records: fetched.records.into_iter().map(Arc::new).collect(),
+            epoch_records: fetched.records.into_iter().map(Arc::new).collect(),
             block: fetched.block,
             proof: fetched.proof,
         };

@@ -87,7 +87,7 @@ fn other_accounts_are_a_difference_and_are_never_published() {
         form(&streamed(&other).unwrap()),
     );
     assert_eq!(own.differences(&form(&own)), []);
-    assert_eq!(own.differences(&genesis)[0].field, "alloc");
+    assert_eq!(own.differences(&genesis)[0].field_path, "alloc");
 
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("chain.json");

@@ -1,8 +1,8 @@
 //! Validators that are replaced although they live, and the data of removed nodes.
 
 use axolotl_common::{
-    ChainRef, Evidence, Hash, Round, VoteKind,
-    registry_api::{CatchUp, Notice, RecoveryPhase, SILENT_AFTER, SymptomCode},
+    ChainRef, EquivocationEvidence, Hash, Round, VoteKind,
+    registry_api::{CatchUpProgress, Notice, RecoveryPhase, SILENT_AFTER, SymptomCode},
     votes::{SignedVote, Vote},
 };
 
@@ -15,13 +15,13 @@ use crate::{
         types::{KeptData, KeptFor, KeptStep, Release},
     },
     kernel::{
-        membership::conduct::{LastSwap, SWAP_INTERVAL},
+        membership::conduct::{LastUndeliveredVotesSwap, SWAP_INTERVAL},
         observe::snapshot,
         planner::{lost_votes::LOST_VOTES_TIMEOUT, observed::ValidatorCondition},
     },
     types::{
         effect::Effect,
-        node::{DepartureKind, LostVotesSwap},
+        node::{DepartureKind, UndeliveredVotesSwap},
         plan::{PlanWaitReason, RecoveryProgress, SeatChange},
         reason::NodeStateReason,
         stored::StoreWrite,
@@ -41,21 +41,24 @@ fn all_report(state: &mut Cluster, now: Now) {
     review(state, now);
 }
 
-fn last_swap(replaced: u8, successor: u8, until: Now) -> LastSwap {
-    let swap = LostVotesSwap {
+fn last_swap(replaced: u8, successor: u8, until: Now) -> LastUndeliveredVotesSwap {
+    let swap = UndeliveredVotesSwap {
         replaced: key(replaced).public(),
-        incarnation: 0,
+        replaced_node_incarnation: 0,
         successor: key(successor).public(),
         at_ms: 0,
     };
-    LastSwap {
+    LastUndeliveredVotesSwap {
         swap,
         next_swap_allowed_at: until,
     }
 }
 
 /// What is planned about node4 after its votes were missing for this long since they were shown to be.
-fn after(shown_for: Duration, last: Option<LastSwap>) -> (bool, Option<PlanWaitReason>) {
+fn after(
+    shown_for: Duration,
+    last: Option<LastUndeliveredVotesSwap>,
+) -> (bool, Option<PlanWaitReason>) {
     let mut state = not_voting();
     if let Some(last) = last {
         state.kernel.conduct.record_swap(last, &mut output());
@@ -65,7 +68,7 @@ fn after(shown_for: Duration, last: Option<LastSwap>) -> (bool, Option<PlanWaitR
     let observed = snapshot::observe(&state.kernel, now, None);
     let condition = &observed.seats[3].condition;
     let failed = matches!(condition, ValidatorCondition::Failed { why, .. } if *why == NodeStateReason::VotesMissing);
-    (failed, observed.swap_deferral)
+    (failed, observed.undelivered_votes_swap_deferral)
 }
 
 #[test]
@@ -75,7 +78,7 @@ fn a_running_validator_with_missing_votes_is_replaced_after_a_delay_and_at_a_lim
     let soon = AT + s(300);
     let pause = PlanWaitReason::SwapPause {
         node: node(),
-        minutes: 5,
+        remaining_minutes: 5,
     };
     let series = PlanWaitReason::SuccessorVotesLost { node: node() };
     let table = [
@@ -124,7 +127,7 @@ fn the_alert_that_a_replacement_also_fails_to_vote_stays_until_its_votes_arrive(
     });
     all_report(&mut state, due);
     assert_eq!(
-        snapshot::observe(&state.kernel, due, None).swap_deferral,
+        snapshot::observe(&state.kernel, due, None).undelivered_votes_swap_deferral,
         alert
     );
     // One of the two others reports the contrary: neither is confirmed.
@@ -133,7 +136,7 @@ fn the_alert_that_a_replacement_also_fails_to_vote_stays_until_its_votes_arrive(
     review(&mut state, later);
     assert!(!state.kernel.conduct.silences()[&key(4).public()].is_confirmed);
     assert_eq!(
-        snapshot::observe(&state.kernel, later, None).swap_deferral,
+        snapshot::observe(&state.kernel, later, None).undelivered_votes_swap_deferral,
         alert
     );
     let last = later + s(1);
@@ -142,7 +145,7 @@ fn the_alert_that_a_replacement_also_fails_to_vote_stays_until_its_votes_arrive(
     }
     review(&mut state, last);
     assert_eq!(
-        snapshot::observe(&state.kernel, last, None).swap_deferral,
+        snapshot::observe(&state.kernel, last, None).undelivered_votes_swap_deferral,
         None
     );
 }
@@ -154,10 +157,10 @@ fn replacing_a_non_voting_validator_is_persisted_before_the_change_is_signed() {
         now: AT,
         wall_ms: 5_000,
     };
-    let mut out = TurnOutput::new(at, 1);
+    let mut out = EffectCollector::new(at, 1);
     let replaced = |i| SeatChange::Replaced {
         node: NodeId::numbered(i),
-        by: NodeId::numbered(5),
+        successor: NodeId::numbered(5),
     };
     misconduct::note_swap(&mut state.kernel, &replaced(3), &mut out);
     assert!(
@@ -196,11 +199,11 @@ fn replacing_a_non_voting_validator_is_persisted_before_the_change_is_signed() {
             .was_swapped_out_and_not_restarted(&started)
     );
     // The next process lets the rest of the time go by.
-    let restored = LastSwap::restored(swap.clone(), 5_000 + 60_000);
+    let restored = LastUndeliveredVotesSwap::restored(swap.clone(), 5_000 + 60_000);
     assert_eq!(restored.next_swap_allowed_at, SWAP_INTERVAL - s(60));
 }
 
-fn two_votes(chain: &ChainRef, i: u8) -> Evidence {
+fn two_votes(chain: &ChainRef, i: u8) -> EquivocationEvidence {
     let vote = |block| {
         let vote = Vote {
             epoch: Epoch(0),
@@ -213,7 +216,7 @@ fn two_votes(chain: &ChainRef, i: u8) -> Evidence {
         let signature = key(i).sign(&vote.sign_bytes(chain));
         SignedVote { vote, signature }
     };
-    Evidence::Votes {
+    EquivocationEvidence::Votes {
         first: vote(None),
         second: vote(Some(Hash([1; 32]))),
     }
@@ -230,10 +233,10 @@ fn only_valid_evidence_of_double_signing_marks_a_validator_as_failed() {
         now: AT,
         wall_ms: 0,
     };
-    let mut out = TurnOutput::new(at, 1);
+    let mut out = EffectCollector::new(at, 1);
     let reporter = NodeId::numbered(1);
     let mut forged = two_votes(&chain, 3);
-    if let Evidence::Votes { second, .. } = &mut forged {
+    if let EquivocationEvidence::Votes { second, .. } = &mut forged {
         second.vote.block = Some(Hash([2; 32]));
     }
     misconduct::record_equivocations(
@@ -316,11 +319,11 @@ fn a_node_that_leaves_runs_until_others_have_the_older_blocks() {
             .get_mut(&NodeId::numbered(i))
             .unwrap();
         let (_, beat) = node.volatile.last_heartbeat.as_mut().unwrap();
-        beat.oldest = Height(oldest);
-        beat.catching_up = fetches.then_some(CatchUp::History {
-            oldest: Height(oldest),
+        beat.oldest_block = Height(oldest);
+        beat.catching_up = fetches.then_some(CatchUpProgress::History {
+            oldest_block: Height(oldest),
             origin: axolotl_common::Origin::ZERO,
-            left_s: None,
+            seconds_left: None,
         });
     };
     let left = NodeId::numbered(5);
@@ -334,7 +337,7 @@ fn a_node_that_leaves_runs_until_others_have_the_older_blocks() {
         .leaving = Some(DepartureKind::Drain);
     let serves = |state: &Cluster| {
         let observed = planning::observe(state, AT, None).kernel;
-        let count = observed.nodes_serving_history.len() + observed.dismissed_nodes.len();
+        let count = observed.nodes_serving_history.len() + observed.operator_removed_nodes.len();
         assert_eq!(count, 1, "{observed:?}");
         observed.nodes_serving_history.contains(&left)
     };
@@ -346,7 +349,8 @@ fn a_node_that_leaves_runs_until_others_have_the_older_blocks() {
     let plan = planning::plan(&mut state, AT, None);
     let node = left.clone();
     assert!(
-        plan.waiting.contains(&PlanWaitReason::History { node }),
+        plan.wait_reasons
+            .contains(&PlanWaitReason::History { node }),
         "{plan:?}"
     );
     assert!(plan.replan_at.is_some(), "it is looked again");
@@ -370,7 +374,10 @@ fn a_removed_nodes_data_is_kept_for_the_retention_period_and_while_it_is_needed(
     };
     let needs = |state: &Cluster| {
         let shown = expiry::kept_shown(state, AT);
-        shown[0].held_by.as_ref().map(|why| why.code.clone())
+        shown[0]
+            .retention_reason
+            .as_ref()
+            .map(|why| why.code.clone())
     };
     let mut state = heard(&[100, 100, 100]);
     assert_eq!(kept(&mut state, |_| {}), Some(KeptStep::Erase));
@@ -397,13 +404,13 @@ fn a_removed_nodes_data_is_kept_for_the_retention_period_and_while_it_is_needed(
         .next()
         .unwrap()
         .record
-        .archive = true;
+        .is_archive_node = true;
     assert_eq!(kept(&mut state, archive), Some(KeptStep::Erase));
 
     // Nodes that took over a state lack the older blocks until they have fetched them.
     for node in state.kernel.nodes.all_mut().values_mut() {
         if let Some((_, beat)) = &mut node.volatile.last_heartbeat {
-            beat.oldest = Height(40);
+            beat.oldest_block = Height(40);
         }
     }
     assert_eq!(kept(&mut state, |_| {}), None);
@@ -501,7 +508,9 @@ fn a_removed_node_that_never_sent_a_heartbeat_is_assumed_to_hold_every_block() {
         snapshot::observe(&state.kernel, AT, None)
             .inhibitors
             .iter()
-            .any(|inhibitor| inhibitor.refuses(crate::kernel::planner::permits::Operation::Remove))
+            .any(|inhibitor| {
+                inhibitor.refuses(crate::kernel::planner::permits::AutomaticOperation::Remove)
+            })
     };
     assert!(keeps(&state), "nobody has reported how long the chain is");
     for i in 1..=4 {
@@ -527,7 +536,7 @@ fn an_ordinary_standby_replaces_an_archive_node_only_if_no_archive_node_can_be_a
         .get_mut(&NodeId::numbered(4))
         .unwrap()
         .record
-        .archive = true;
+        .is_archive_node = true;
     manage(&mut state, 5);
     for i in [1, 2, 3, 5] {
         beat(&mut state, AT, i, 100);

@@ -12,7 +12,7 @@ use crate::{
 const ORIGIN: u64 = 5 << 32;
 
 fn unheard() -> Cluster {
-    state_at(ORIGIN, 4, &Timing::default())
+    state_at(ORIGIN, 4, &ConsensusTiming::default())
 }
 
 /// Four validators that hold every block up to `head`.
@@ -56,7 +56,7 @@ fn no_halt_is_reported_while_the_validators_load_the_genesis() {
             let now = AT + Duration::from_secs(seconds);
             halts::review(
                 &mut state.kernel,
-                &mut TurnOutput::new(Moment { now, wall_ms: 0 }, 1),
+                &mut EffectCollector::new(Moment { now, wall_ms: 0 }, 1),
             );
         }
         state.kernel.chain_progress.halt().map(|halt| halt.height)
@@ -71,11 +71,11 @@ fn pruning_needs_full_copies_that_reach_back_to_the_origin() {
     let permit = |oldest: u64| {
         let mut state = heard(head);
         change_beats(&mut state, |beat| {
-            beat.oldest = Height(oldest);
+            beat.oldest_block = Height(oldest);
             beat.history = Some(HistoryReport {
                 budget: None,
-                full_copy: true,
-                damaged: false,
+                keeps_every_block: true,
+                has_damaged_blocks: false,
             });
         });
         full_copies::permit(&state.kernel, &state.kernel.liveness_verdicts(AT), AT)
@@ -96,13 +96,16 @@ fn data_of_a_node_that_never_reported_is_kept_until_others_hold_every_block() {
     for (head, oldest, expected) in table {
         let mut state = heard(head);
         state.kernel.rules.replaced_data_ttl = AT / 2;
-        change_beats(&mut state, |beat| beat.oldest = Height(oldest));
+        change_beats(&mut state, |beat| beat.oldest_block = Height(oldest));
         let step = kept(&mut state, |data| {
             (data.oldest, data.head) = (Height(0), Height(head));
         });
         assert_eq!(step, expected.is_none().then_some(KeptStep::Erase));
         let shown = expiry::kept_shown(&state, AT);
-        let held_by = shown[0].held_by.as_ref().map(|why| why.code.as_str());
+        let held_by = shown[0]
+            .retention_reason
+            .as_ref()
+            .map(|why| why.code.as_str());
         assert_eq!(held_by, expected);
     }
 }

@@ -53,7 +53,7 @@ impl ArchiveLag {
         }
 
         if let Some(block) = progress.archived {
-            let age = match block.at_head && block.height >= head {
+            let age = match block.was_chain_head && block.height >= head {
                 true => Duration::ZERO,
                 false => Duration::from_millis(at.wall_ms)
                     .saturating_sub(Duration::from_secs(block.timestamp)),
@@ -61,15 +61,15 @@ impl ArchiveLag {
             // Before the first block, the count began at this registry's start, and the archive may be far older.
             let known = self
                 .lag(at.now)
-                .filter(|_| self.height.is_some() || block.at_head);
+                .filter(|_| self.height.is_some() || block.was_chain_head);
             let lag = known.map_or(age, |known| known.min(age));
             self.measured = Some((at.now, lag));
             self.height = Some(block.height);
             self.oldest_block = progress.oldest_block;
             self.verified = progress.verified;
         }
-        self.has_loss = progress.lost_from.is_some();
-        if let Some(Height(first)) = progress.lost_from {
+        self.has_loss = progress.first_unrestorable_block.is_some();
+        if let Some(Height(first)) = progress.first_unrestorable_block {
             self.height = self.height.min(first.checked_sub(1).map(Height));
             self.verified = None;
         }
@@ -88,7 +88,7 @@ impl ArchiveLag {
             oldest_block: self.height.and(self.oldest_block),
             lag_seconds: self.lag(now)?.as_secs(),
             verified: self.verified.clone(),
-            growing_timeline: None,
+            undisownable_timeline: None,
             failure: self.failure.as_ref().map(|(_, cause)| cause.clone()),
         })
     }

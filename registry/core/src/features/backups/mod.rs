@@ -20,8 +20,8 @@ use crate::{
     cluster::Cluster,
     kernel::frontier_sources::archives::MAX_ARCHIVES,
     types::{
-        effect::TurnOutput,
-        policy::{AlertPolicy, ConditionDeclaration},
+        effect::EffectCollector,
+        policy::{AlertPolicy, HealthConditionDeclaration},
         stored::StoreWrite,
         text::rfc3339,
     },
@@ -72,7 +72,7 @@ const fn kind(state_only: bool) -> &'static str {
 
 impl BackupWarning {
     /// Declares each warning as a condition.
-    pub fn declarations() -> Vec<ConditionDeclaration> {
+    pub fn declarations() -> Vec<HealthConditionDeclaration> {
         let risk = |alert| AlertPolicy::warning(alert).fails_strict();
         vec![
             risk("AxolotlBackupOverdue").declare(&Self::BackupOverdue {
@@ -159,7 +159,7 @@ impl Backups {
     }
 
     /// Records a verified backup. Its age counts from its start, since it holds the chain as of then.
-    pub(crate) fn succeeded(&mut self, report: BackupSuccess, out: &mut TurnOutput) {
+    pub(crate) fn succeeded(&mut self, report: BackupSuccess, out: &mut EffectCollector) {
         let summary = report.backup;
         let slot = if summary.state_only {
             self.failures.remove(&true);
@@ -168,7 +168,7 @@ impl Backups {
             self.failures.clear();
             &mut self.newest.full
         };
-        let now_ms = out.at.wall_ms;
+        let now_ms = out.input_time.wall_ms;
         let started_ms = now_ms.saturating_sub(report.took_ms);
         // A slow backup may end after a later one. A time in the future comes from a clock that was set back since.
         let is_newer = |known: &StoredBackup| (started_ms + 1..=now_ms).contains(&known.started_ms);
@@ -187,19 +187,19 @@ impl Backups {
     }
 
     /// Records an archive that works. That of `BACKUP_URL` replaces the one of an earlier value.
-    pub(crate) fn remember(&mut self, archive: KnownArchive, out: &mut TurnOutput) {
+    pub(crate) fn remember(&mut self, archive: KnownArchive, out: &mut EffectCollector) {
         let known = &mut self.newest.archives;
         if known.contains(&archive) {
             return;
         }
-        known.retain(|other| !(other.supervised && archive.supervised));
+        known.retain(|other| !(other.is_archiver_supervised && archive.is_archiver_supervised));
         known.push(archive);
         known.drain(..known.len().saturating_sub(MAX_ARCHIVES));
         out.persist(StoreWrite::Backup(self.newest.clone()));
     }
 
     /// Lets archivers start new archives. Those that work report theirs again within seconds.
-    pub(crate) fn forget_archives(&mut self, out: &mut TurnOutput) {
+    pub(crate) fn forget_archives(&mut self, out: &mut EffectCollector) {
         self.newest.archives.clear();
         out.persist(StoreWrite::Backup(self.newest.clone()));
     }
@@ -248,7 +248,7 @@ impl Backups {
 /// Returns the continuous backup as `/status` shows it.
 pub(crate) fn archive_status(cluster: &Cluster, now: Now) -> Option<ArchiveStatus> {
     Some(ArchiveStatus {
-        growing_timeline: cluster.kernel.archives.growing_timeline(),
+        undisownable_timeline: cluster.kernel.backup_archive_reports.growing_timeline(),
         ..cluster.archive_lag.shown(now)?
     })
 }
@@ -257,7 +257,7 @@ pub(crate) fn archive_status(cluster: &Cluster, now: Now) -> Option<ArchiveStatu
 pub(crate) fn note_progress(
     cluster: &mut Cluster,
     progress: ArchiveProgress,
-    out: &mut TurnOutput,
+    out: &mut EffectCollector,
 ) {
     match (
         cluster.kernel.membership.chain(),
@@ -270,18 +270,21 @@ pub(crate) fn note_progress(
                 .raise_highest(chain, end.certificate.clone(), out);
             cluster
                 .kernel
-                .archives
+                .backup_archive_reports
                 .report(progress.archive.map(|archive| archive.location_hash), end);
-            if let Some(timeline) = progress.growing_timeline {
-                cluster.kernel.archives.refuse_disown(timeline);
+            if let Some(timeline) = progress.undisownable_timeline {
+                cluster
+                    .kernel
+                    .backup_archive_reports
+                    .refuse_disown(timeline);
             }
         }
         (Some(_), None) => {
             if let Some(archive) = progress.archived.and(progress.archive) {
                 cluster.backups.remember(archive, out);
             }
-            let head = cluster.kernel.head(out.at.now);
-            cluster.archive_lag.report(out.at, head, progress);
+            let head = cluster.kernel.head(out.input_time.now);
+            cluster.archive_lag.report(out.input_time, head, progress);
         }
         (None, _) => {}
     }

@@ -56,7 +56,9 @@ pub(crate) fn sources(state: &KernelState, now: Now) -> Vec<BackupSource> {
             .then(|| BackupSource {
                 node: label,
                 is_validator: state.membership.has_or_gets_seat(key),
-                oldest_block: beat.oldest.max(state.membership.origin().first_block()),
+                oldest_block: beat
+                    .oldest_block
+                    .max(state.membership.origin().first_block()),
             })
     };
     // A chain that has lost its quorum needs a backup most.

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use axolotl_common::{
     Hash, Height, NodeId,
-    registry_api::{BackupSummary, Coded},
+    registry_api::{BackupSummary, CodedNotice},
 };
 
 use super::*;
@@ -33,7 +33,7 @@ fn succeed_as(
         source: NodeId::numbered(1),
         bytes: 1,
     };
-    let (took_ms, mut out) = (took * HOUR_MS, TurnOutput::new(at, 1));
+    let (took_ms, mut out) = (took * HOUR_MS, EffectCollector::new(at, 1));
     backups.succeeded(BackupSuccess { backup, took_ms }, &mut out);
     let mut stored = StoreContents::default();
     for effect in out.finish().0 {
@@ -46,7 +46,7 @@ fn succeed_as(
 
 fn codes(backups: &Backups, rules: BackupRules, hour: u64) -> Vec<&'static str> {
     let warnings = backups.warnings(rules, hour * HOUR_MS);
-    warnings.iter().map(Coded::code).collect()
+    warnings.iter().map(CodedNotice::code).collect()
 }
 
 #[test]

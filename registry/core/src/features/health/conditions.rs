@@ -21,8 +21,8 @@ use crate::{
     types::{
         plan::PlanWaitReason,
         platform::Platform,
-        policy::{AlertPolicy, ConditionDeclaration},
-        reason::Fence,
+        policy::{AlertPolicy, HealthConditionDeclaration},
+        reason::RegistryFenceReason,
     },
 };
 
@@ -36,10 +36,10 @@ pub const UNDECLARED: AlertPolicy =
     AlertPolicy::critical("AxolotlRuntimeUnreachable").with_delay_s(60);
 
 /// Returns every condition, with the advice for a platform.
-pub fn catalogue(platform: Platform) -> Vec<ConditionDeclaration> {
+pub fn catalogue(platform: Platform) -> Vec<HealthConditionDeclaration> {
     [
         ChainFault::declarations(),
-        Fence::declarations(platform),
+        RegistryFenceReason::declarations(platform),
         PlanWaitReason::declarations(),
         Warning::declarations(platform),
         DiskWarning::declarations(),
@@ -53,7 +53,8 @@ pub fn catalogue(platform: Platform) -> Vec<ConditionDeclaration> {
 pub fn policy(code: &str) -> Option<AlertPolicy> {
     static POLICIES: LazyLock<BTreeMap<String, AlertPolicy>> = LazyLock::new(|| {
         let all = catalogue(Platform::default()).into_iter();
-        all.map(|one| (one.sample.code, one.policy)).collect()
+        all.map(|one| (one.example_notice.code, one.policy))
+            .collect()
     });
     POLICIES.get(code).copied()
 }
@@ -77,9 +78,9 @@ pub fn raise(notice: impl Into<Notice>) -> HealthCondition {
     } = notice.into();
     let AlertPolicy {
         severity,
-        delay_s,
-        failing_check: fails,
-        alert,
+        alert_delay_s: delay_s,
+        lowest_failing_check_level: fails,
+        prometheus_alert_name: alert,
     } = policy(&code).unwrap_or(UNDECLARED);
     HealthCondition {
         code,
@@ -87,9 +88,9 @@ pub fn raise(notice: impl Into<Notice>) -> HealthCondition {
         data,
         node: None,
         severity,
-        delay_s,
-        fails,
-        alert: alert.map(str::to_owned),
+        alert_delay_s: delay_s,
+        first_failing_check_level: fails,
+        prometheus_alert: alert.map(str::to_owned),
     }
 }
 
@@ -105,7 +106,7 @@ pub fn of(status: &StatusResponse) -> Vec<HealthCondition> {
 pub fn evaluate(status: &StatusResponse) -> Vec<HealthCondition> {
     let mut found = faults::of_chain(status);
     found.extend(status.warnings.iter().filter_map(of_warning));
-    for why in &status.readiness.blocked {
+    for why in &status.readiness.healing_blocked_by {
         let has_alert = found
             .iter()
             .any(|one| one.code == why.code && one.severity > Severity::Info);

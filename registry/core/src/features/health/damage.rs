@@ -39,15 +39,18 @@ pub(crate) fn warnings(state: &KernelState, recovery: &Recovery, at: Moment) -> 
     let with_damage = |is_repaired: bool| -> Vec<NodeId> {
         let found = beats.iter().filter(|beat| {
             beat.damage
-                .is_some_and(|damage| damage.block.is_none() == is_repaired)
+                .is_some_and(|damage| damage.lowest_unrepaired_block.is_none() == is_repaired)
         });
         found.map(|beat| beat.node_id.clone()).collect()
     };
-    let lowest = beats.iter().filter_map(|beat| beat.damage?.block).min();
+    let lowest = beats
+        .iter()
+        .filter_map(|beat| beat.damage?.lowest_unrepaired_block)
+        .min();
     let repaired = with_damage(true);
     let timestamp = beats
         .iter()
-        .filter_map(|beat| beat.timestamp)
+        .filter_map(|beat| beat.head_timestamp)
         .max()
         .unwrap_or(0);
     let seconds = timestamp.saturating_sub(at.wall_ms / 1_000);
@@ -73,7 +76,9 @@ pub(crate) fn warnings(state: &KernelState, recovery: &Recovery, at: Moment) -> 
                 nodes: expiring.map(|(_, node)| node.clone()).collect(),
                 time: rfc3339(end.saturating_mul(1_000)),
             }),
-        ledger.lost_writes.then_some(Warning::StoreLostWrites),
+        ledger
+            .store_rollback_detected
+            .then_some(Warning::StoreLostWrites),
     ];
     warnings.into_iter().flatten().collect()
 }

@@ -10,7 +10,7 @@ use crate::{
     features::history::full_copies,
     kernel::{
         observe::{fences, snapshot},
-        planner::permits::{Inhibitor, Permits},
+        planner::permits::{Inhibitor, OperationPermits},
         recovery::Recovery,
         state::KernelState,
     },
@@ -36,7 +36,7 @@ pub(crate) fn deployment<'a>(
     });
     Some(Deployment {
         seen: snapshot::recovery_view_from(state, &observed, now, None)?,
-        permits: Permits::of(&snapshot::desired(state), &observed, now),
+        permits: OperationPermits::of(&snapshot::desired(state), &observed, now),
         observed,
         recovery,
         registry: registry(state, control),
@@ -67,7 +67,7 @@ fn store(state: &KernelState, control: &ControlPlane) -> Replicated {
     }
     let voters = control.etcd_members.iter().filter(|member| member.is_voter);
     let zones = voters.clone().filter_map(|member| match member.health {
-        EtcdMemberHealth::Up => Some(zone_at(state, &member.url)),
+        EtcdMemberHealth::Up => Some(zone_at(state, &member.peer_url)),
         EtcdMemberHealth::Unknown => Some(None),
         EtcdMemberHealth::Down { .. } => None,
     });

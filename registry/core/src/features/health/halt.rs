@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use axolotl_common::{
     NodeId, Zone,
-    registry_api::{Coded, Halt, NodeState, Notice},
+    registry_api::{ChainHalt, CodedNotice, NodeState, Notice},
 };
 
 use super::readiness::Deployment;
 use crate::{
     Now,
     kernel::{
-        fleet::lifecycle::StartResponsibility,
+        fleet::lifecycle::NodeStartResponsibility,
         planner::{
             observed::{Seat, ValidatorCondition},
             permits::Inhibitor,
@@ -38,7 +38,7 @@ pub(crate) fn shown(
     state: &KernelState,
     deployment: &Deployment<'_>,
     now: Now,
-) -> Option<Box<Halt>> {
+) -> Option<Box<ChainHalt>> {
     let mut halt = state.chain_progress.halt()?;
     halt.advice = Some(advice(state, deployment, now));
     Some(Box::new(halt))
@@ -139,7 +139,7 @@ fn remedy(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> HaltRem
                 .map_or_else(|| label(seat).to_string(), Zone::to_string)
         });
         HaltRemedy::FreeSpace {
-            locations: BTreeSet::from_iter(places).into_iter().collect(),
+            zones_or_node_labels: BTreeSet::from_iter(places).into_iter().collect(),
         }
     } else if let Some(nodes) = nodes(Ailment::Hung) {
         HaltRemedy::CheckDisks { nodes }
@@ -192,7 +192,7 @@ fn ailment(state: &KernelState, seat: &Seat, reason: Option<&NodeStateReason>) -
         (_, NodeStateReason::Hung) => Ailment::Hung,
         _ if seat.is_instance_running == Some(false)
             && managed.is_some_and(|managed| {
-                managed.start_responsibility() == StartResponsibility::Operator
+                managed.start_responsibility() == NodeStartResponsibility::Operator
             }) =>
         {
             Ailment::Stopped

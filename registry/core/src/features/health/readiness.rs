@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, fmt};
 
 use axolotl_common::{
     Height, Member, NodeId, PublicKey, VolumeId, Zone,
-    registry_api::{Notice, ZoneLoss},
+    registry_api::{Notice, ZoneLossEffect},
 };
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
@@ -16,9 +16,9 @@ use crate::kernel::{
     planner::{
         is_outgoing,
         observed::{Candidate, CandidateStage, ObservedCluster, Seat},
-        permits::{Inhibitor, Operation, Permits},
+        permits::{AutomaticOperation, Inhibitor, OperationPermits},
     },
-    recovery::{ClusterView, NodeView, Recovery, RecoverySummary},
+    recovery::{Recovery, RecoveryClusterView, RecoveryNodeView, RecoverySummary},
 };
 
 /// What vanishes.
@@ -47,7 +47,7 @@ impl Outage<'_> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Forecast {
     /// Whether the chain continues, recovers, or needs a person.
-    pub loss: ZoneLoss,
+    pub loss: ZoneLossEffect,
     /// Validators that would still vote.
     pub voting: usize,
     /// Why a person would be needed, and what is unknown.
@@ -145,8 +145,8 @@ impl Replicated {
 /// Everything that healing depends on, at one moment.
 pub struct Deployment<'a> {
     pub(crate) observed: ObservedCluster,
-    pub(crate) permits: Permits,
-    pub(crate) seen: ClusterView<'a>,
+    pub(crate) permits: OperationPermits,
+    pub(crate) seen: RecoveryClusterView<'a>,
     pub(crate) recovery: &'a Recovery,
     pub(crate) registry: Replicated,
     pub(crate) store: Replicated,
@@ -165,22 +165,22 @@ impl Deployment<'_> {
         let voting = left.filter(|seat| seat.condition.is_voting()).count();
         let (loss, mut risks) = if self.seen.awaits_heartbeats {
             (
-                ZoneLoss::Stop,
+                ZoneLossEffect::Stop,
                 vec![Risk::Recovery(RecoverySummary::AwaitingHeartbeats)],
             )
         } else if voting >= self.observed.current_quorum() {
-            let obstacle = self.obstacle(Operation::ChangeValidators, outage);
+            let obstacle = self.obstacle(AutomaticOperation::ChangeValidators, outage);
             (
-                ZoneLoss::Replacement,
+                ZoneLossEffect::Replacement,
                 Vec::from_iter(obstacle.or_else(|| self.unfilled(outage))),
             )
         } else {
             match self
-                .obstacle(Operation::Recover, outage)
+                .obstacle(AutomaticOperation::Recover, outage)
                 .or_else(|| self.unrecovered(outage))
             {
-                Some(risk) => (ZoneLoss::Stop, vec![risk]),
-                None => (ZoneLoss::Recovery, self.unknowns(outage)),
+                Some(risk) => (ZoneLossEffect::Stop, vec![risk]),
+                None => (ZoneLossEffect::Recovery, self.unknowns(outage)),
             }
         };
         let is_lost = |(node, zone): &(NodeId, Option<Zone>)| outage.hits(node, zone.as_ref());
@@ -195,7 +195,7 @@ impl Deployment<'_> {
     }
 
     /// Returns why no registry would perform an operation.
-    fn obstacle(&self, operation: Operation, outage: Outage<'_>) -> Option<Risk> {
+    fn obstacle(&self, operation: AutomaticOperation, outage: Outage<'_>) -> Option<Risk> {
         if self.registry.survives(outage) == Some(false) {
             return Some(Risk::RegistryLost);
         }
@@ -244,7 +244,7 @@ impl Deployment<'_> {
             && observed.owners.is_none()
             && self
                 .permits
-                .lasting_refusal(Operation::AddValidator)
+                .lasting_refusal(AutomaticOperation::AddValidator)
                 .is_none()
     }
 
@@ -305,10 +305,10 @@ impl Deployment<'_> {
 }
 
 /// Returns a node that the runtime has yet to start, as it will be once it has caught up.
-fn future_node(index: u64) -> NodeView {
+fn future_node(index: u64) -> RecoveryNodeView {
     let mut key = [0; 32];
     key[..8].copy_from_slice(&index.to_le_bytes());
-    NodeView {
+    RecoveryNodeView {
         member: Member {
             node_id: NodeId::numbered(0),
             public_key: PublicKey(key),
@@ -317,8 +317,8 @@ fn future_node(index: u64) -> NodeView {
         control_stream_id: 1,
         has_recent_heartbeat: true,
         is_expected_to_vote: true,
-        is_candidate: true,
-        is_revoked: false,
+        is_validator_candidate: true,
+        is_seat_approval_revoked: false,
         is_caught_up: true,
         height: Height(0),
     }

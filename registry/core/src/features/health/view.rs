@@ -7,7 +7,10 @@ use std::{
 
 use axolotl_common::{
     NodeId, Zone,
-    registry_api::{NodeLoss, Notice, Readiness, RecoveryPhase, ZoneLoss, ZoneStatus, ZonesStatus},
+    registry_api::{
+        HealingReadiness, NodeLossForecast, Notice, RecoveryPhase, ZoneLossEffect, ZoneStatus,
+        ZonesStatus,
+    },
 };
 use strum::VariantArray;
 
@@ -22,7 +25,7 @@ use crate::{
         observe::proposals,
         planner::{
             is_outgoing,
-            permits::{Inhibitor, Operation},
+            permits::{AutomaticOperation, Inhibitor},
         },
         state::KernelState,
     },
@@ -35,17 +38,17 @@ pub(crate) fn readiness(
     deployment: &Deployment<'_>,
     plan: &Plan,
     now: Now,
-) -> Readiness {
-    let refused = Operation::VARIANTS.iter().filter_map(|operation| {
+) -> HealingReadiness {
+    let refused = AutomaticOperation::VARIANTS.iter().filter_map(|operation| {
         let inhibitor = deployment.permits.refusal(*operation)?;
         Some((<&str>::from(operation).to_owned(), Notice::from(inhibitor)))
     });
-    Readiness {
+    HealingReadiness {
         halted: halt::shown(state, deployment, now),
-        lagging: proposals::lagging_nodes(state, now),
-        blocked: blocked(deployment, plan),
-        refused: refused.collect(),
-        losses: losses(deployment),
+        nodes_behind_on_epoch: proposals::lagging_nodes(state, now),
+        healing_blocked_by: blocked(deployment, plan),
+        refused_operations: refused.collect(),
+        loss_forecasts: losses(deployment),
     }
 }
 
@@ -56,7 +59,7 @@ fn blocked(deployment: &Deployment<'_>, plan: &Plan) -> Vec<Notice> {
     let inhibitors = inhibitors
         .filter(|inhibitor| !inhibitor.is_transient() && **inhibitor != Inhibitor::NoRuntime);
     let is_due = deployment.observed.seats.iter().any(is_outgoing);
-    let stuck = plan.waiting.iter().filter(|waiting| match waiting {
+    let stuck = plan.wait_reasons.iter().filter(|waiting| match waiting {
         PlanWaitReason::UnmanagedNodesNeeded { .. }
         | PlanWaitReason::NodeLimit { .. }
         | PlanWaitReason::Contact { .. } => is_due,
@@ -76,7 +79,7 @@ fn blocked(deployment: &Deployment<'_>, plan: &Plan) -> Vec<Notice> {
     blocked
 }
 
-fn losses(deployment: &Deployment<'_>) -> Vec<NodeLoss> {
+fn losses(deployment: &Deployment<'_>) -> Vec<NodeLossForecast> {
     let observed = &deployment.observed;
     let Some(margin) = observed
         .voting_count()
@@ -86,24 +89,26 @@ fn losses(deployment: &Deployment<'_>) -> Vec<NodeLoss> {
     };
     let loss_of = |nodes: Vec<NodeId>| {
         let forecast = deployment.without(Outage::Nodes(&nodes));
-        NodeLoss {
-            nodes,
+        NodeLossForecast {
+            assumed_lost_nodes: nodes,
             loss: forecast.loss,
-            reasons: forecast.reasons(),
+            operator_needed_reasons: forecast.reasons(),
         }
     };
     let voters = observed
         .seats
         .iter()
         .filter(|seat| seat.condition.is_voting());
-    let mut losses: Vec<NodeLoss> = voters
+    let mut losses: Vec<NodeLossForecast> = voters
         .map(|seat| loss_of(vec![seat.member.node_id.clone()]))
         .collect();
     if margin > 0 {
         // With owners it matters which ones fail: take those that have no spare.
-        let mut worst: Vec<&NodeLoss> = losses.iter().collect();
-        worst.sort_by_key(|one| one.reasons.is_empty());
-        let nodes = worst[..=margin].iter().flat_map(|one| one.nodes.clone());
+        let mut worst: Vec<&NodeLossForecast> = losses.iter().collect();
+        worst.sort_by_key(|one| one.operator_needed_reasons.is_empty());
+        let nodes = worst[..=margin]
+            .iter()
+            .flat_map(|one| one.assumed_lost_nodes.clone());
         losses.push(loss_of(nodes.collect()));
     }
     losses
@@ -129,7 +134,7 @@ pub(crate) fn zones(deployment: &Deployment<'_>) -> Option<ZonesStatus> {
             validators,
             voters_outside: forecast.voting,
             loss: forecast.loss,
-            reasons: forecast.reasons(),
+            operator_needed_reasons: forecast.reasons(),
         }
     });
     let zones: Vec<ZoneStatus> = zones.collect();
@@ -144,7 +149,10 @@ pub(crate) fn zones(deployment: &Deployment<'_>) -> Option<ZonesStatus> {
         left >= observed.current_quorum()
     };
     let tolerated = largest.into_iter().take_while(keeps_quorum).count();
-    Some(ZonesStatus { tolerated, zones })
+    Some(ZonesStatus {
+        tolerated_zone_failures: tolerated,
+        zones,
+    })
 }
 
 /// Returns the warnings about zones. A chain in a single zone has made no choice of a place, and one without a quorum has a more
@@ -177,11 +185,13 @@ pub(crate) fn zone_warnings(deployment: &Deployment<'_>, zones: &[ZoneStatus]) -
             quorum,
             loss: zone.loss,
         });
-    let stopping = zones.iter().filter(|zone| zone.loss == ZoneLoss::Stop);
+    let stopping = zones
+        .iter()
+        .filter(|zone| zone.loss == ZoneLossEffect::Stop);
     let at_risk = stopping.filter_map(|zone| {
         Some(Warning::ZoneAtRisk {
             zone: zone.zone.clone(),
-            why: zone.reasons.first()?.clone(),
+            why: zone.operator_needed_reasons.first()?.clone(),
         })
     });
     full.into_iter().chain(at_risk).collect()

@@ -5,7 +5,7 @@ use std::fmt;
 use axolotl_common::{
     Epoch, FaultModel, Height, NodeId, QuorumRule, ValidatorSet, Zone,
     owners::OwnerName,
-    registry_api::{Notice, ZoneLoss},
+    registry_api::{Notice, ZoneLossEffect},
 };
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
@@ -22,7 +22,7 @@ use crate::{
     },
     types::{
         platform::Platform,
-        policy::{AlertPolicy, ConditionDeclaration},
+        policy::{AlertPolicy, HealthConditionDeclaration},
         replicas::{ControlPlane, EtcdMemberHealth},
         text::join_labels,
     },
@@ -53,7 +53,7 @@ pub enum Warning {
         /// Validators that decide a block.
         quorum: usize,
         /// What the loss of the zone means.
-        loss: ZoneLoss,
+        loss: ZoneLossEffect,
     },
     /// The loss of one of several zones would need an operator.
     ZoneAtRisk {
@@ -183,7 +183,7 @@ pub enum Warning {
 
 impl Warning {
     /// Declares each warning as a condition.
-    pub fn declarations(platform: Platform) -> Vec<ConditionDeclaration> {
+    pub fn declarations(platform: Platform) -> Vec<HealthConditionDeclaration> {
         let nodes = || vec![NodeId::numbered(1), NodeId::numbered(2)];
         let zone = || "eu-1".parse::<Zone>().expect("a valid name");
         let (critical, warning, info) = (
@@ -283,7 +283,7 @@ impl Warning {
                 validators: 3,
                 n: 4,
                 quorum: 3,
-                loss: ZoneLoss::Stop,
+                loss: ZoneLossEffect::Stop,
             }),
             info.declare(&Self::ShutDown),
         ]
@@ -388,11 +388,11 @@ impl fmt::Display for Warning {
                 }
                 write!(f, ", and the quorum is {quorum}: if the zone fails, ")?;
                 f.write_str(match loss {
-                    ZoneLoss::Replacement => "its validators are replaced",
-                    ZoneLoss::Recovery => {
+                    ZoneLossEffect::Replacement => "its validators are replaced",
+                    ZoneLossEffect::Recovery => {
                         "the chain halts until the registry has recovered the quorum"
                     }
-                    ZoneLoss::Stop => {
+                    ZoneLossEffect::Stop => {
                         "the chain halts until the zone is back, or an operator steps in"
                     }
                 })?;
@@ -482,10 +482,10 @@ pub(crate) fn trust_warning(state: &KernelState) -> Option<Warning> {
     let enforced = set.map(ValidatorSet::fault_model).unwrap_or_default();
     let needed = state
         .rules
-        .recovery_trust
+        .survivor_fault_model
         .required_survivors(rule, validators)
         .max(enforced.enforced_survivors(rule, validators));
-    let never = [state.rules.recovery_trust, enforced].contains(&FaultModel::Byzantine)
+    let never = [state.rules.survivor_fault_model, enforced].contains(&FaultModel::Byzantine)
         && needed >= rule.quorum(validators);
     never.then_some(Warning::TrustNeverMet { validators })
 }
@@ -543,7 +543,7 @@ pub(crate) fn warnings(cluster: &Cluster) -> Vec<Warning> {
         cluster
             .kernel
             .rules
-            .template_differences
+            .genesis_template_differences
             .clone()
             .map(|differences| Warning::TemplateIgnored { differences }),
         cluster
@@ -561,10 +561,10 @@ fn share_warnings(state: &KernelState) -> impl Iterator<Item = Warning> {
     let ownership = state.membership.ownership();
     let n = ownership.map_or(0, |owned| owned.seats.len());
     let shares = ownership.into_iter().flat_map(|owned| owned.shares());
-    let large = shares.filter(move |share| 3 * share.seats >= n);
+    let large = shares.filter(move |share| 3 * share.seat_count >= n);
     large.map(move |share| Warning::OwnerShare {
         owner: share.name,
-        seats: share.seats,
+        seats: share.seat_count,
         n,
     })
 }

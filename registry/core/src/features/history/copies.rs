@@ -3,7 +3,7 @@
 //! Only trusted nodes count, only while they report, and only for the blocks that they hold with their receipts.
 
 use axolotl_common::{
-    BlockRanges, Copies, Height, PublicKey,
+    BlockCopies, BlockRanges, Height, PublicKey,
     registry_api::{Heartbeat, NodeState, UNFIT_CONFLICT},
 };
 
@@ -32,15 +32,20 @@ pub(crate) struct Holder<'a> {
 
 /// Returns the blocks that a heartbeat claims, up to [`HEAD`] unless the node is behind.
 pub(crate) fn claimed(state: &KernelState, beat: &Heartbeat) -> BlockRanges {
-    let oldest = beat.oldest.max(state.membership.origin().first_block());
+    let oldest = beat
+        .oldest_block
+        .max(state.membership.origin().first_block());
     let held = BlockRanges::of(oldest, if beat.syncing { beat.height } else { HEAD });
     held.without(&gaps(beat))
 }
 
 /// Returns the blocks from its oldest on that a node cannot serve. Earlier releases name only the lowest damaged one.
 fn gaps(beat: &Heartbeat) -> BlockRanges {
-    let damaged = beat.damage.and_then(|damage| damage.block);
-    beat.gaps.union(&damaged.into_iter().collect())
+    let damaged = beat
+        .damage
+        .and_then(|damage| damage.lowest_unrepaired_block);
+    beat.damaged_block_ranges
+        .union(&damaged.into_iter().collect())
 }
 
 /// Returns a node with its blocks, if it runs and they count.
@@ -48,7 +53,7 @@ pub(crate) fn holder<'a>(state: &KernelState, node: &'a Node, now: Now) -> Optio
     let (at, beat) = node.volatile.last_heartbeat.as_ref()?;
     let key = &node.record.public_key;
     let reports_conflict = beat
-        .unfit
+        .unfit_reason
         .as_ref()
         .is_some_and(|why| why.code == UNFIT_CONFLICT);
     let is_forked = reports_conflict || state.certificates.contradiction(key).is_some();
@@ -70,7 +75,9 @@ pub(crate) fn holders(state: &KernelState, now: Now) -> Vec<Holder<'_>> {
 }
 
 /// Returns the copies that these holders have.
-pub(crate) fn of<'a, 'b: 'a>(holders: impl Iterator<Item = &'a Holder<'b>>) -> Copies<&'b Node> {
+pub(crate) fn of<'a, 'b: 'a>(
+    holders: impl Iterator<Item = &'a Holder<'b>>,
+) -> BlockCopies<&'b Node> {
     holders
         .map(|holder| (holder.node, holder.blocks.clone()))
         .collect()
@@ -83,11 +90,14 @@ pub(crate) fn of<'a, 'b: 'a>(holders: impl Iterator<Item = &'a Holder<'b>>) -> C
 /// it is behind.
 pub(crate) fn unrepairable(state: &KernelState, now: Now) -> BlockRanges {
     let mut damaged = BlockRanges::default();
-    let mut intact = Copies::default();
+    let mut intact = BlockCopies::default();
     for Holder { node, beat, blocks } in holders(state, now) {
         let reached = BlockRanges::of(Height(0), beat.height);
         intact.add(node, blocks.intersection(&reached));
-        if beat.damage.is_some_and(|damage| damage.block.is_some()) {
+        if beat
+            .damage
+            .is_some_and(|damage| damage.lowest_unrepaired_block.is_some())
+        {
             damaged = damaged.union(&gaps(beat).intersection(&reached));
         }
     }
@@ -165,7 +175,7 @@ impl<'a> Census<'a> {
     /// Returns the blocks below the oldest one of every node. Backfill can only add them from the top.
     pub(crate) fn below_all(&self) -> BlockRanges {
         let at_head = self.holders.iter().filter(|holder| !holder.beat.syncing);
-        let oldest = at_head.map(|holder| holder.beat.oldest).min();
+        let oldest = at_head.map(|holder| holder.beat.oldest_block).min();
         self.wanted
             .without(&BlockRanges::of(oldest.unwrap_or_default(), HEAD))
     }
@@ -173,7 +183,10 @@ impl<'a> Census<'a> {
     /// Returns the blocks that are being repaired, which have a condition of their own.
     pub(crate) fn damaged(&self) -> BlockRanges {
         let beats = self.holders.iter().map(|holder| holder.beat);
-        let damaged = beats.filter(|beat| beat.damage.is_some_and(|damage| damage.block.is_some()));
+        let damaged = beats.filter(|beat| {
+            beat.damage
+                .is_some_and(|damage| damage.lowest_unrepaired_block.is_some())
+        });
         damaged.fold(BlockRanges::default(), |all, beat| all.union(&gaps(beat)))
     }
 

@@ -17,7 +17,7 @@ use crate::{
         state::KernelState,
     },
     types::{
-        policy::{AlertPolicy, ConditionDeclaration},
+        policy::{AlertPolicy, HealthConditionDeclaration},
         text::join_labels,
     },
 };
@@ -91,7 +91,7 @@ pub enum DiskWarning {
 
 impl DiskWarning {
     /// Declares each warning as a condition.
-    pub fn declarations() -> Vec<ConditionDeclaration> {
+    pub fn declarations() -> Vec<HealthConditionDeclaration> {
         let node = || NodeId::numbered(3);
         let later = AlertPolicy::warning("AxolotlDiskFullWithinAWeek").with_delay_s(60);
         vec![

@@ -19,7 +19,7 @@
 
 use axolotl_common::{
     BlockRanges, NodeId, PublicKey,
-    registry_api::{KeptDataStatus, NodeState},
+    registry_api::{NodeState, RemovedNodeDataStatus},
 };
 
 use super::{
@@ -41,7 +41,7 @@ use crate::{
     mutant,
     types::{
         call::CallError,
-        effect::TurnOutput,
+        effect::EffectCollector,
         instance::RuntimeCommand,
         plan::{Plan, PlanAction},
         reason::RemovalReason,
@@ -88,10 +88,10 @@ pub(crate) fn data_of(state: &KernelState, managed: &NodeId, now: Now, wall_ms: 
             false => reported,
         },
         // Without a report it may hold all of them.
-        oldest: beat.map(|(_, beat)| beat.oldest).unwrap_or_default(),
+        oldest: beat.map(|(_, beat)| beat.oldest_block).unwrap_or_default(),
         removed_ms: wall_ms,
         key_destroyed: false,
-        archive: node.is_some_and(|node| node.record.archive && !node.has_lost_data()),
+        archive: node.is_some_and(|node| node.record.is_archive_node && !node.has_lost_data()),
         release: Release::None,
         ordered: None,
         disk: node.and_then(|node| node.volatile.disk_id),
@@ -189,7 +189,7 @@ fn too_few(
     holders: &[&Node],
     needed: usize,
 ) -> Option<KeptFor> {
-    if data.archive && !holders.iter().any(|node| node.record.archive) {
+    if data.archive && !holders.iter().any(|node| node.record.is_archive_node) {
         return Some(KeptFor::LastArchive);
     }
     let have = holders.len();
@@ -294,7 +294,7 @@ pub(crate) fn is_due(cluster: &Cluster, label: &NodeId, step: KeptStep, now: Now
 }
 
 /// Returns the data that is kept, as `/status` shows it.
-pub(crate) fn kept_shown(cluster: &Cluster, now: Now) -> Vec<KeptDataStatus> {
+pub(crate) fn kept_shown(cluster: &Cluster, now: Now) -> Vec<RemovedNodeDataStatus> {
     if cluster.retention.all().is_empty() {
         return Vec::new();
     }
@@ -306,10 +306,10 @@ pub(crate) fn kept_shown(cluster: &Cluster, now: Now) -> Vec<KeptDataStatus> {
         let held_by = open.clone();
         let held_by = held_by.or_else(|| few_copies(cluster, data, &verdicts, now));
         let held_by = held_by.filter(|_| data.ordered != Some(KeptStep::Erase));
-        KeptDataStatus {
+        RemovedNodeDataStatus {
             node: data.node.clone(),
-            until: rfc3339(data.removed_ms + lifetime.as_millis() as u64),
-            held_by: held_by.as_ref().map(Into::into),
+            retained_until: rfc3339(data.removed_ms + lifetime.as_millis() as u64),
+            retention_reason: held_by.as_ref().map(Into::into),
         }
     };
     cluster.retention.all().values().map(shown).collect()
@@ -365,9 +365,9 @@ pub(crate) fn dispose(
     cluster: &mut Cluster,
     label: NodeId,
     step: KeptStep,
-    out: &mut TurnOutput,
+    out: &mut EffectCollector,
 ) -> Option<RuntimeCommand> {
-    if !expiry::is_due(cluster, &label, step, out.at.now) {
+    if !expiry::is_due(cluster, &label, step, out.input_time.now) {
         return None;
     }
     cluster.retention.order(&label, Some(step), out);
@@ -378,11 +378,16 @@ pub(crate) fn dispose(
 }
 
 /// Keeps the data of an instance that the runtime has removed. A repeated removal must not undo what was decided about it.
-pub(crate) fn keep(cluster: &mut Cluster, label: &NodeId, out: &mut TurnOutput) {
+pub(crate) fn keep(cluster: &mut Cluster, label: &NodeId, out: &mut EffectCollector) {
     if !cluster.retention.all().contains_key(label)
         && cluster.kernel.fleet.managed().contains_key(label)
     {
-        let data = data_of(&cluster.kernel, label, out.at.now, out.at.wall_ms);
+        let data = data_of(
+            &cluster.kernel,
+            label,
+            out.input_time.now,
+            out.input_time.wall_ms,
+        );
         cluster.retention.keep(data, out);
     }
 }

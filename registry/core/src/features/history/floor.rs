@@ -27,7 +27,7 @@ use crate::{
     kernel::state::KernelState,
     mutant,
     types::{
-        effect::TurnOutput,
+        effect::EffectCollector,
         node::{DepartureKind, NodeRecord},
         rights::SeatApproval,
         stored::StoreWrite,
@@ -58,7 +58,10 @@ pub(crate) fn configured(state: &KernelState, beat: &Heartbeat) -> Height {
     let first = state.membership.origin().first_block();
     match beat.history {
         Some(_) => first,
-        None => beat.floor.unwrap_or(beat.oldest).max(first),
+        None => beat
+            .configured_oldest_block
+            .unwrap_or(beat.oldest_block)
+            .max(first),
     }
 }
 
@@ -111,7 +114,7 @@ impl Floor {
     ) -> Self {
         let stored = stored.unwrap_or_else(|| {
             let claims_all = |record: &&NodeRecord| {
-                (record.full_copy || record.archive)
+                (record.keeps_all_blocks || record.is_archive_node)
                     && record.leaving != Some(DepartureKind::Delete)
             };
             let full_nodes = records.filter(claims_all);
@@ -149,14 +152,19 @@ impl Floor {
         self.stored.is_loss_presumed
     }
 
-    pub(crate) fn set_loss_presumed(&mut self, is_presumed: bool, out: &mut TurnOutput) {
+    pub(crate) fn set_loss_presumed(&mut self, is_presumed: bool, out: &mut EffectCollector) {
         self.change(out, |stored| stored.is_loss_presumed = is_presumed);
     }
 
     /// Records the setting in the heartbeat that a node has just sent.
-    pub(crate) fn heard(&mut self, state: &KernelState, key: &PublicKey, out: &mut TurnOutput) {
+    pub(crate) fn heard(
+        &mut self,
+        state: &KernelState,
+        key: &PublicKey,
+        out: &mut EffectCollector,
+    ) {
         let node = state.nodes.by_key(key).filter(|_| !is_gone(state, key));
-        let holder = node.and_then(|node| copies::holder(state, node, out.at.now));
+        let holder = node.and_then(|node| copies::holder(state, node, out.input_time.now));
         let Some(Holder { beat, .. }) = holder.filter(|holder| !holder.beat.syncing) else {
             return;
         };
@@ -190,14 +198,14 @@ impl Floor {
     pub(crate) fn release(
         &mut self,
         is_released: impl Fn(&PublicKey) -> bool,
-        out: &mut TurnOutput,
+        out: &mut EffectCollector,
     ) {
         self.change(out, |stored| {
             stored.depths.retain(|key, _| !is_released(key));
         });
     }
 
-    fn change(&mut self, out: &mut TurnOutput, change: impl FnOnce(&mut StoredFloor)) {
+    fn change(&mut self, out: &mut EffectCollector, change: impl FnOnce(&mut StoredFloor)) {
         let mut next = self.stored.clone();
         change(&mut next);
         if next == self.stored {

@@ -11,7 +11,7 @@
 use std::{cmp::Reverse, time::Duration};
 
 use axolotl_common::{
-    BlockRanges, Copies, Height, NodeId,
+    BlockCopies, BlockRanges, Height, NodeId,
     registry_api::{Directive, Heartbeat, NodeState},
 };
 
@@ -40,7 +40,11 @@ pub(crate) fn wanted(state: &KernelState) -> usize {
         .membership
         .chain()
         .map(|chain| chain.validators.quorum());
-    let wanted = state.rules.full_copies.or(quorum).unwrap_or_default();
+    let wanted = state
+        .rules
+        .full_history_nodes
+        .or(quorum)
+        .unwrap_or_default();
     wanted.max(serving::copies_needed(state))
 }
 
@@ -69,7 +73,7 @@ pub(crate) fn stays(state: &KernelState, node: &Node) -> bool {
     let is_removable = managed.is_some_and(|managed| managed.origin == InstanceOrigin::Registry);
     let beat = node.volatile.last_heartbeat.as_ref().map(|(_, beat)| beat);
     let is_able =
-        |beat: &Heartbeat| beat.history.is_some() && beat.unfit.is_none() && !beat.data_lost;
+        |beat: &Heartbeat| beat.history.is_some() && beat.unfit_reason.is_none() && !beat.data_lost;
     state.may_validate(record)
         && record.leaving.is_none()
         && record.superseded_by.is_none()
@@ -78,7 +82,10 @@ pub(crate) fn stays(state: &KernelState, node: &Node) -> bool {
 }
 
 fn is_designated(node: &Node) -> bool {
-    node.record.full_copy || node.history().is_some_and(|history| history.full_copy)
+    node.record.keeps_all_blocks
+        || node
+            .history()
+            .is_some_and(|history| history.keeps_every_block)
 }
 
 fn is_in(verdicts: &LivenessVerdicts, node: &Node, state: NodeState) -> bool {
@@ -92,7 +99,7 @@ pub(crate) fn is_first_block_held(state: &KernelState) -> bool {
     state.nodes.all().values().any(|node| {
         let beat = node.volatile.last_heartbeat.as_ref();
         let holds = beat.is_some_and(|(_, beat)| {
-            origin.is_history_complete(beat.oldest) && beat.height > origin.height()
+            origin.is_history_complete(beat.oldest_block) && beat.height > origin.height()
         });
         holds && state.is_trusted(&node.record)
     })
@@ -101,9 +108,13 @@ pub(crate) fn is_first_block_held(state: &KernelState) -> bool {
 /// Whether a node's disk can take every block, judging by the largest full copy. Unknown sizes exclude nobody.
 fn has_room(state: &KernelState, node: &Node, beat: &Heartbeat, now: Now) -> bool {
     // An archive's size includes old states, so it is a bound only for a node that has to backfill.
-    let backfills = !state.membership.origin().is_history_complete(beat.oldest);
-    let is_comparable =
-        |copy: &&Node| (!copy.record.archive || backfills) && state.is_trusted(&copy.record);
+    let backfills = !state
+        .membership
+        .origin()
+        .is_history_complete(beat.oldest_block);
+    let is_comparable = |copy: &&Node| {
+        (!copy.record.is_archive_node || backfills) && state.is_trusted(&copy.record)
+    };
     let copies = state.nodes.all().values().filter(is_comparable);
     let largest = copies.map(Node::full_copy_bytes).max().unwrap_or(0);
     let needed = largest.saturating_add(largest / MARGIN_PART);
@@ -165,8 +176,8 @@ pub(crate) fn next_designee(
             has_budget,
             in_zone,
             Reverse(gib),
-            beat.oldest,
-            node.record.number,
+            beat.oldest_block,
+            node.record.node_number,
         ))
     };
     let ranked = staying().filter_map(|node| Some((rank(node)?, &node.record.label)));
@@ -185,10 +196,10 @@ pub(crate) fn complete<'a>(
     let promised = |node: &'a Node| {
         let (_, beat) = node.volatile.last_heartbeat.as_ref()?;
         let history = beat.history?;
-        let is_promised =
-            history.full_copy || (node.record.full_copy && mutant!(PromiseNotAwaited));
+        let is_promised = history.keeps_every_block
+            || (node.record.keeps_all_blocks && mutant!(PromiseNotAwaited));
         let counts = is_promised
-            && !history.damaged
+            && !history.has_damaged_blocks
             // After a forced recovery, a node of an earlier epoch may hold other blocks.
             && Some(beat.epoch) >= epoch
             && is_in(verdicts, node, NodeState::Healthy)
@@ -198,7 +209,7 @@ pub(crate) fn complete<'a>(
         let above_head = BlockRanges::of(beat.height.next(), HEAD);
         counts.then(|| ((node, beat.height), claimed(state, beat).union(&above_head)))
     };
-    let promised: Copies<_> = state.nodes.all().values().filter_map(promised).collect();
+    let promised: BlockCopies<_> = state.nodes.all().values().filter_map(promised).collect();
 
     let chain = if mutant!(PartialCopyCounts) {
         BlockRanges::default()
@@ -224,7 +235,7 @@ pub(crate) fn permit(
     };
     Some(Directive::Prune {
         below: state.head(now).min(*held),
-        copies: copies
+        full_copy_holders: copies
             .iter()
             .map(|(node, _)| node.record.public_key)
             .collect(),

@@ -38,7 +38,9 @@ pub(crate) fn serves_pool(
     let set = &chain.validators;
     let validators =
         others(state, label, verdicts).filter(|(node, _)| set.contains(&node.record.public_key));
-    let copied = validators.filter_map(|(_, beat)| beat.pool_epoch).max();
+    let copied = validators
+        .filter_map(|(_, beat)| beat.txpool_synced_epoch)
+        .max();
     copied.is_some_and(|epoch| epoch < set.epoch())
 }
 
@@ -55,7 +57,7 @@ pub(crate) fn unique_state(
         .volatile
         .last_heartbeat
         .as_ref()?;
-    let (oldest, mut held_from) = (beat.state?.oldest, beat.height);
+    let (oldest, mut held_from) = (beat.state?.oldest_readable_state, beat.height);
     for (node, other) in others(state, label, verdicts) {
         if node.record.leaving.is_some()
             || node.volatile.caught_up_since.is_none()
@@ -65,10 +67,12 @@ pub(crate) fn unique_state(
         }
         // A node of an earlier release may hold it.
         let other = other.state?;
-        if other.first <= oldest && other.oldest.0 <= oldest.0.saturating_add(PRUNING_SKEW_BLOCKS) {
+        if other.initial_state_height <= oldest
+            && other.oldest_readable_state.0 <= oldest.0.saturating_add(PRUNING_SKEW_BLOCKS)
+        {
             return None;
         }
-        held_from = held_from.min(other.oldest);
+        held_from = held_from.min(other.oldest_readable_state);
     }
     (oldest < held_from).then(|| [oldest, Height(held_from.0 - 1)])
 }

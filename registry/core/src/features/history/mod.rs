@@ -26,7 +26,9 @@ use crate::{
     kernel::{
         nodes::liveness::LivenessVerdicts, observe::fences, recovery::Recovery, state::KernelState,
     },
-    types::{cluster_event::ClusterEvent, disks::DiskEvent, effect::TurnOutput, node::NodeRecord},
+    types::{
+        cluster_event::ClusterEvent, disks::DiskEvent, effect::EffectCollector, node::NodeRecord,
+    },
 };
 
 /// Heartbeat intervals between two directives about a node's blocks: each costs a signature and an fsync.
@@ -40,13 +42,13 @@ pub(crate) fn review(
     recovery: &Recovery,
     key: &PublicKey,
     offers: &[HistoryOffer],
-    out: &mut TurnOutput,
+    out: &mut EffectCollector,
 ) {
     let Some(label) = state.nodes.labels().get(key).cloned() else {
         return;
     };
     remember(state, &label, out);
-    let now = out.at.now;
+    let now = out.input_time.now;
     if !full_copies::are_needed(state)
         || state.recovery_in_progress.is_some()
         || state.provenance.is_unconfirmed()
@@ -58,23 +60,27 @@ pub(crate) fn review(
     let verdicts = state.liveness_verdicts(now);
     // Without a source of the first block, no full copy could ever become complete.
     let first = state.membership.origin().first_block();
-    let mut offered = offers.iter().filter_map(|offer| offer.holds.as_ref());
+    let mut offered = offers
+        .iter()
+        .filter_map(|offer| offer.offered_blocks.as_ref());
     let has_source =
         full_copies::is_first_block_held(state) || offered.any(|holds| holds.contains(first));
-    while has_source && let Some(node) = full_copies::next_designee(state, &verdicts, out.at) {
+    while has_source
+        && let Some(node) = full_copies::next_designee(state, &verdicts, out.input_time)
+    {
         let record = NodeRecord {
-            full_copy: true,
+            keeps_all_blocks: true,
             ..state.nodes.all()[&node].record.clone()
         };
         state.nodes.put(record, out);
         out.event(&ClusterEvent::Disk(DiskEvent::FullCopyDesignated { node }));
     }
     let node = &state.nodes.all()[&label];
-    let Some(history) = node.history().filter(|history| !history.full_copy) else {
+    let Some(history) = node.history().filter(|history| !history.keeps_every_block) else {
         return;
     };
     let order = match history.budget {
-        _ if node.record.full_copy => Some(Directive::KeepHistory),
+        _ if node.record.keeps_all_blocks => Some(Directive::KeepHistory),
         Some(budget) if budget.excess_bytes() > 0 => full_copies::permit(state, &verdicts, now),
         _ => None,
     };
@@ -88,11 +94,13 @@ pub(crate) fn review(
 
 /// Stores what the next start of the registry should know of a trusted node: its promise, its size as a full copy, and the growth
 /// of its disk.
-fn remember(state: &mut KernelState, label: &NodeId, out: &mut TurnOutput) {
+fn remember(state: &mut KernelState, label: &NodeId, out: &mut EffectCollector) {
     let node = &state.nodes.all()[label];
     let stored = &node.record;
-    let is_new_promise =
-        !stored.full_copy && node.history().is_some_and(|history| history.full_copy);
+    let is_new_promise = !stored.keeps_all_blocks
+        && node
+            .history()
+            .is_some_and(|history| history.keeps_every_block);
     let growth = node.volatile.disk_trend.growth();
     let new_growth =
         growth.filter(|growth| stored.growth.is_none_or(|old| growth.differs_from(old)));
@@ -101,7 +109,7 @@ fn remember(state: &mut KernelState, label: &NodeId, out: &mut TurnOutput) {
         full_copy_bytes.abs_diff(stored.full_copy_bytes) > stored.full_copy_bytes / SIZE_STEP_PART;
     if (is_new_promise || is_new_size || new_growth.is_some()) && state.is_trusted(stored) {
         let record = NodeRecord {
-            full_copy: stored.full_copy || is_new_promise,
+            keeps_all_blocks: stored.keeps_all_blocks || is_new_promise,
             full_copy_bytes,
             growth,
             ..stored.clone()

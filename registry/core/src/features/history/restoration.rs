@@ -12,7 +12,7 @@ use std::{
 use axolotl_common::{
     BlockRanges, Epoch, Height, NodeId, ProcessId, PublicKey,
     membership::RecordKind,
-    registry_api::{Heartbeat, HistoryOffer, HistoryWork, Notice},
+    registry_api::{Heartbeat, HistoryOffer, HistoryOfferResponse, Notice},
 };
 
 use super::{
@@ -25,8 +25,8 @@ use crate::{
     cluster::Cluster,
     kernel::state::KernelState,
     types::{
-        cluster_event::ClusterEvent, disks::DiskEvent, effect::TurnOutput, refusal::CallRefusal,
-        stored::StoreWrite,
+        cluster_event::ClusterEvent, disks::DiskEvent, effect::EffectCollector,
+        refusal::CallRefusal, stored::StoreWrite,
     },
 };
 
@@ -120,27 +120,27 @@ impl Restoration {
 
     fn note_backfill(&mut self, state: &KernelState, key: PublicKey, beat: &Heartbeat, now: Now) {
         let floor = beat
-            .floor
+            .configured_oldest_block
             .unwrap_or_default()
             .max(state.membership.origin().first_block());
         let lacking = beat
-            .oldest
+            .oldest_block
             .0
             .saturating_sub(floor.0)
-            .saturating_add(beat.gaps.count());
+            .saturating_add(beat.damaged_block_ranges.count());
         let since = match self.backfills.remove(&key) {
             Some((before, since)) if lacking >= before && !beat.syncing => since,
             _ => now,
         };
         // An earlier release has no floor, but says whether it backfills.
-        if lacking > 0 && (beat.floor.is_some() || beat.catching_up.is_some()) {
+        if lacking > 0 && (beat.configured_oldest_block.is_some() || beat.catching_up.is_some()) {
             self.backfills.insert(key, (lacking, since));
         }
         self.backfills
             .retain(|key, _| state.nodes.by_key(key).is_some());
     }
 
-    fn accept(&mut self, accepted: AcceptedLoss, out: &mut TurnOutput) {
+    fn accept(&mut self, accepted: AcceptedLoss, out: &mut EffectCollector) {
         if accepted != self.accepted {
             out.persist(StoreWrite::AcceptedLoss(accepted.clone()));
             self.accepted = accepted;
@@ -193,7 +193,7 @@ pub(crate) fn outlook(cluster: &Cluster, census: &Census<'_>, now: Now) -> Outlo
     let in_disk = |node: &NodeId| own.found_in(node).unwrap_or(&any);
     let offered = own
         .offers(now)
-        .map(|offer| offer.holds.as_ref().unwrap_or(&any));
+        .map(|offer| offer.offered_blocks.as_ref().unwrap_or(&any));
     let available = offered.chain(disks.iter().map(in_disk));
     let stored: BlockRanges = available.cloned().collect();
     let mut restorable = stored.intersection(&census.awaited());
@@ -287,14 +287,16 @@ pub(crate) fn offer(
     mut offer: HistoryOffer,
     is_managed: bool,
     now: Now,
-) -> Option<HistoryWork> {
+) -> Option<HistoryOfferResponse> {
     let own = &mut cluster.restoration;
     // Only the runtime knows whose data a reader has.
     let node = offer.node.clone().filter(|_| is_managed);
     let disk = node.as_ref().and_then(|node| own.disks.get_mut(node));
     let is_wanted = !is_managed || disk.as_ref().is_some_and(|disk| disk.awaited.is_some());
-    offer.holds = offer.holds.map(|holds| holds.coarsened(MAX_OFFER_RANGES));
-    if let (Some(disk), Some(holds)) = (disk, &offer.holds) {
+    offer.offered_blocks = offer
+        .offered_blocks
+        .map(|holds| holds.coarsened(MAX_OFFER_RANGES));
+    if let (Some(disk), Some(holds)) = (disk, &offer.offered_blocks) {
         (disk.holds, disk.failed) = (Some(holds.clone()), None);
         disk.awaited = disk.awaited.map(|_| now);
     }
@@ -313,22 +315,22 @@ pub(crate) fn offer(
 
     let own = &mut cluster.restoration;
     own.offers.retain(|_, (at, _)| now < *at + OFFER_TTL);
-    let before = own.offers.remove(&offer.reader);
+    let before = own.offers.remove(&offer.reader_process);
     // An offer without blocks counts only from a reader that has shown some, and is now busy reading them.
-    let is_void = match &offer.holds {
+    let is_void = match &offer.offered_blocks {
         Some(holds) => missing.intersection(holds).is_empty(),
         None => missing.is_empty() || before.is_none(),
     };
     if !is_void && own.offers.len() < MAX_OFFERS {
-        if before.is_none_or(|(_, before)| before.holds.is_none()) {
+        if before.is_none_or(|(_, before)| before.offered_blocks.is_none()) {
             own.last_news = now;
         }
-        own.offers.insert(offer.reader, (now, offer));
+        own.offers.insert(offer.reader_process, (now, offer));
     }
-    Some(HistoryWork {
+    Some(HistoryOfferResponse {
         genesis_hash: state.membership.chain()?.document.hash(),
         origin: state.membership.origin(),
-        missing,
+        missing_blocks: missing,
         request: None,
     })
 }
@@ -351,7 +353,7 @@ fn restart_with(
     after: Epoch,
 ) -> Option<Epoch> {
     let chain = state.membership.chain()?;
-    let mut later = chain.records.range((Excluded(after), Unbounded));
+    let mut later = chain.epoch_records.range((Excluded(after), Unbounded));
     let (epoch, signed) = later.rfind(|(_, signed)| signed.record.kind == RecordKind::Restart)?;
 
     let mut members = signed.record.members.iter();
@@ -360,7 +362,7 @@ fn restart_with(
 }
 
 /// Updates the accepted loss by the heartbeat of a trusted node at the head.
-fn review_loss(cluster: &mut Cluster, key: &PublicKey, out: &mut TurnOutput) {
+fn review_loss(cluster: &mut Cluster, key: &PublicKey, out: &mut EffectCollector) {
     let state = &cluster.kernel;
     let Some((_, beat)) = state
         .nodes
@@ -376,15 +378,20 @@ fn review_loss(cluster: &mut Cluster, key: &PublicKey, out: &mut TurnOutput) {
     // or the archive claims more.
     if let Some(restart) = restart_with(state, key, beat, accepted.restart) {
         let chain = BlockRanges::of(state.membership.origin().first_block(), HEAD);
-        let absent = chain.without(&BlockRanges::of(beat.oldest, HEAD));
+        let absent = chain.without(&BlockRanges::of(beat.oldest_block, HEAD));
         accepted = AcceptedLoss {
-            blocks: accepted.blocks.union(&absent).union(&beat.gaps),
+            blocks: accepted
+                .blocks
+                .union(&absent)
+                .union(&beat.damaged_block_ranges),
             restart,
         };
         cluster.history_floor.set_loss_presumed(true, out);
     }
     if cluster.history_floor.is_loss_presumed() {
-        accepted.blocks = accepted.blocks.without(&archived(cluster, out.at.now));
+        accepted.blocks = accepted
+            .blocks
+            .without(&archived(cluster, out.input_time.now));
     }
 
     // Blocks that have returned are guarded again.
@@ -396,10 +403,10 @@ fn review_loss(cluster: &mut Cluster, key: &PublicKey, out: &mut TurnOutput) {
 pub(crate) fn heard(
     cluster: &mut Cluster,
     key: &PublicKey,
-    out: &mut TurnOutput,
+    out: &mut EffectCollector,
 ) -> Vec<HistoryOffer> {
     let state = &cluster.kernel;
-    let now = out.at.now;
+    let now = out.input_time.now;
     let node = state
         .nodes
         .by_key(key)
@@ -416,7 +423,7 @@ pub(crate) fn heard(
 
     let offers = cluster.restoration.offers(now);
     let mut offers: Vec<_> = offers
-        .filter(|offer| offer.holds.is_some())
+        .filter(|offer| offer.offered_blocks.is_some())
         .cloned()
         .collect();
     offers.sort_by_key(|offer| offer.node.is_none());
@@ -430,9 +437,9 @@ pub(crate) fn heard(
 pub(crate) fn accept_loss(
     cluster: &mut Cluster,
     blocks: &BlockRanges,
-    out: &mut TurnOutput,
+    out: &mut EffectCollector,
 ) -> Result<Notice, CallRefusal> {
-    let now = out.at.now;
+    let now = out.input_time.now;
     let verdicts = cluster.kernel.liveness_verdicts(now);
     let census = Census::of(cluster, &verdicts, now).ok_or(CallRefusal::NothingMissing)?;
     let blocks = census.unserved().intersection(blocks);

@@ -9,7 +9,7 @@ use crate::{
     Now, mutant,
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, Moment, TurnOutput},
+        effect::{Effect, EffectCollector, Moment},
         stored::StoreWrite,
     },
 };
@@ -71,14 +71,19 @@ impl Retention {
         self.last_erased
     }
 
-    pub(crate) fn keep(&mut self, data: KeptData, out: &mut TurnOutput) {
+    pub(crate) fn keep(&mut self, data: KeptData, out: &mut EffectCollector) {
         out.persist(StoreWrite::RetainedData(data.clone()));
-        self.insert(data, out.at);
+        self.insert(data, out.input_time);
         out.push(Effect::Replan);
     }
 
     /// Stores which step the runtime may take at any time from now on.
-    pub(crate) fn order(&mut self, node: &NodeId, step: Option<KeptStep>, out: &mut TurnOutput) {
+    pub(crate) fn order(
+        &mut self,
+        node: &NodeId,
+        step: Option<KeptStep>,
+        out: &mut EffectCollector,
+    ) {
         if let Some(kept) = self.kept.get_mut(node)
             && kept.data.ordered != step
             && !mutant!(ErasureNotStored)
@@ -88,7 +93,7 @@ impl Retention {
         }
     }
 
-    pub(crate) fn key_destroyed(&mut self, node: &NodeId, out: &mut TurnOutput) {
+    pub(crate) fn key_destroyed(&mut self, node: &NodeId, out: &mut EffectCollector) {
         let Some(kept) = self.kept.get(node) else {
             return;
         };
@@ -104,12 +109,12 @@ impl Retention {
         }));
     }
 
-    pub(crate) fn erased(&mut self, node: &NodeId, out: &mut TurnOutput) {
+    pub(crate) fn erased(&mut self, node: &NodeId, out: &mut EffectCollector) {
         let Some(kept) = self.kept.remove(node) else {
             return;
         };
         self.inherited.remove(node);
-        self.last_erased = Some(out.at.now);
+        self.last_erased = Some(out.input_time.now);
         out.persist(StoreWrite::DataErased(node.clone()));
         if kept.data.voted {
             out.event(&ClusterEvent::Data(DataStep::DataRemoved {
@@ -120,9 +125,9 @@ impl Retention {
 
     /// Postpones the next step, after the runtime failed at it. This start withdraws its own order: a machine may be away for
     /// days, and its data may be needed by then.
-    pub(crate) fn postpone(&mut self, node: &NodeId, out: &mut TurnOutput) {
+    pub(crate) fn postpone(&mut self, node: &NodeId, out: &mut EffectCollector) {
         if let Some(kept) = self.kept.get_mut(node) {
-            kept.retry_at = out.at.now + DATA_RETRY;
+            kept.retry_at = out.input_time.now + DATA_RETRY;
         }
         self.order(node, self.inherited.get(node).copied(), out);
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axolotl_common::registry_api::Resources;
+use axolotl_common::registry_api::NodeResourceUsage;
 
 use super::{copies, types::KeptData};
 use crate::{Now, cluster::Cluster, types::platform::Platform};
@@ -48,14 +48,14 @@ pub(crate) fn pressure(cluster: &Cluster, data: &KeptData, now: Now) -> Pressure
         else {
             continue;
         };
-        let Resources {
+        let NodeResourceUsage {
             disk_id,
             disk_free_bytes,
             disk_total_bytes,
             data_bytes,
             ..
         } = found;
-        sizes.extend((!holder.node.record.archive).then_some(data_bytes));
+        sizes.extend((!holder.node.record.is_archive_node).then_some(data_bytes));
         let is_same = match data.disk.filter(|_| disk_id != 0) {
             Some(disk) => disk == disk_id,
             None => is_local && holder.node.record.instance.is_some(),

@@ -4,7 +4,7 @@
 //! than these are fetched, the last nodes that hold them are those that have just left. Their data is kept
 //! (`expiry`), but a stopped node serves nobody: so they are stopped only once enough others hold the blocks.
 
-use axolotl_common::{BlockRanges, Copies, NodeId, registry_api::NodeState};
+use axolotl_common::{BlockCopies, BlockRanges, NodeId, registry_api::NodeState};
 
 use super::{
     copies::{self, HEAD},
@@ -32,7 +32,7 @@ pub(crate) fn serves_history(
     let Some(own) = state.nodes.all().get(label) else {
         return false;
     };
-    let is_full_copy = own.record.full_copy && state.is_trusted(&own.record);
+    let is_full_copy = own.record.keeps_all_blocks && state.is_trusted(&own.record);
     let origin = state.membership.origin();
     let own_blocks = match &own.volatile.last_heartbeat {
         Some((_, beat)) => copies::claimed(state, beat),
@@ -41,7 +41,7 @@ pub(crate) fn serves_history(
         None => return false,
     };
 
-    let mut others = Copies::default();
+    let mut others = BlockCopies::default();
     let mut are_fetched = false;
     for (other, node) in state.nodes.all() {
         let verdict = verdicts.get(other);
@@ -56,7 +56,7 @@ pub(crate) fn serves_history(
 
         // A new full copy may not have started to fetch yet.
         let blocks = copies::claimed(state, beat);
-        let keeps_all = node.record.full_copy && full_copies::stays(state, node);
+        let keeps_all = node.record.keeps_all_blocks && full_copies::stays(state, node);
         let lacks_some = !own_blocks.without(&blocks).is_empty();
         are_fetched |= lacks_some && (beat.catching_up.is_some() || keeps_all);
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use axolotl_common::{
     Height, NodeId,
     registry_api::{
-        DataBudget, Directive, Heartbeat, HistoryOffer, HistoryReport, Notice, Resources,
+        DataBudget, Directive, Heartbeat, HistoryOffer, HistoryReport, NodeResourceUsage, Notice,
     },
 };
 
@@ -26,7 +26,7 @@ use crate::{
     kernel::{fleet::backoff::RestartUrgency, handlers::heartbeats, recovery::Recovery},
     types::{
         disks::VolumeToExpand,
-        effect::{Effect, Moment, TurnOutput},
+        effect::{Effect, EffectCollector, Moment},
         instance::{CrashCause, InstanceExit},
         node::{DepartureKind, NodeRecord},
         recovery_state::StoreProvenance,
@@ -53,7 +53,7 @@ struct Network {
 impl Network {
     fn new(used_gib: u64) -> Self {
         let mut state = state(4);
-        state.kernel.rules.full_copies = Some(2);
+        state.kernel.rules.full_history_nodes = Some(2);
         let mut beats = Vec::new();
         for i in 1..=5 {
             beat(&mut state, AT, i, 100);
@@ -63,7 +63,7 @@ impl Network {
                 .all_mut()
                 .get_mut(&NodeId::numbered(i.into()))
                 .unwrap();
-            node.volatile.stream_number = 1;
+            node.volatile.control_stream_number = 1;
             node.record.approval = SeatApproval::Approved;
             let beat = &mut node.volatile.last_heartbeat.as_mut().unwrap().1;
             let budget = DataBudget {
@@ -89,8 +89,8 @@ impl Network {
     /// Two full copies have promised.
     fn pruning() -> Self {
         let mut network = Self::new(10);
-        network.history(1).full_copy = true;
-        network.history(2).full_copy = true;
+        network.history(1).keeps_every_block = true;
+        network.history(2).keeps_every_block = true;
         network.round(&ALL);
         network
     }
@@ -112,10 +112,10 @@ impl Network {
             StoreContents::default().recovery(),
             self.state.kernel.rules.timings,
         );
-        let mut out = TurnOutput::new(Moment { now, wall_ms }, 1);
+        let mut out = EffectCollector::new(Moment { now, wall_ms }, 1);
         for i in nodes {
             let beat = &mut self.beats[usize::from(*i) - 1];
-            beat.seq = wall_ms;
+            beat.sequence_number = wall_ms;
             heartbeats::heartbeat(
                 &mut self.state.kernel,
                 now,
@@ -146,7 +146,7 @@ impl Network {
         orders
     }
 
-    fn persist(&mut self, out: TurnOutput) {
+    fn persist(&mut self, out: EffectCollector) {
         for effect in out.finish().0 {
             if let Effect::Persist(write) = effect {
                 self.stored.write(&write).unwrap();
@@ -165,8 +165,12 @@ impl Network {
 
     /// Returns the full copies in the store.
     fn designated(&self) -> Vec<u64> {
-        let records = self.stored.nodes.values().filter(|record| record.full_copy);
-        records.map(|record| record.number).collect()
+        let records = self
+            .stored
+            .nodes
+            .values()
+            .filter(|record| record.keeps_all_blocks);
+        records.map(|record| record.node_number).collect()
     }
 
     fn warnings(&self) -> Vec<DiskWarning> {
@@ -185,15 +189,15 @@ fn missing(have: usize, first_block_held: bool) -> DiskWarning {
     }
 }
 
-fn disk_with(data_gib: u64, free_gib: u64) -> Resources {
-    Resources {
+fn disk_with(data_gib: u64, free_gib: u64) -> NodeResourceUsage {
+    NodeResourceUsage {
         cpu_percent: 0,
         memory_bytes: 0,
         disk_free_bytes: free_gib * GIB,
         disk_total_bytes: (data_gib + free_gib) * GIB,
         disk_id: 0,
         data_bytes: data_gib * GIB,
-        reads: None,
+        read_load: None,
         finality: None,
     }
 }
@@ -217,7 +221,7 @@ fn full_copies_are_chosen_by_budget_zone_and_what_they_hold() {
         ("the oldest validators", |_| {}, &[1, 2]),
         (
             "a quorum by default",
-            |network| network.state.kernel.rules.full_copies = None,
+            |network| network.state.kernel.rules.full_history_nodes = None,
             &[1, 2, 3],
         ),
         (
@@ -237,12 +241,12 @@ fn full_copies_are_chosen_by_budget_zone_and_what_they_hold() {
         ),
         (
             "pruned",
-            |network| network.beats[1].oldest = Height(9),
+            |network| network.beats[1].oldest_block = Height(9),
             &[1, 3],
         ),
         (
             "a promise that the store lacks",
-            |network| network.history(4).full_copy = true,
+            |network| network.history(4).keeps_every_block = true,
             &[1, 4],
         ),
         (
@@ -267,12 +271,12 @@ fn pruning_waits_for_the_promises() {
     assert_eq!(network.round(&ALL), keep, "they may have been lost");
     assert_eq!(network.warnings(), [missing(0, true)]);
 
-    network.history(1).full_copy = true;
-    network.history(2).full_copy = true;
+    network.history(1).keeps_every_block = true;
+    network.history(2).keeps_every_block = true;
     network.history(3).budget.as_mut().unwrap().used_bytes = 8 * GIB;
     let permit = Directive::Prune {
         below: Height(100),
-        copies: vec![key(1).public(), key(2).public()],
+        full_copy_holders: vec![key(1).public(), key(2).public()],
     };
     assert_eq!(network.round(&ALL), [(4, permit.clone()), (5, permit)]);
     let warnings = network.warnings();
@@ -299,16 +303,20 @@ fn a_permit_covers_what_every_full_copy_holds() {
         ),
         (
             "backfills",
-            |network| network.beats[1].oldest = Height(2),
+            |network| network.beats[1].oldest_block = Height(2),
             None,
         ),
         (
             "lacks receipts",
-            |network| network.beats[1].gaps = [Height(7)].into_iter().collect(),
+            |network| network.beats[1].damaged_block_ranges = [Height(7)].into_iter().collect(),
             None,
         ),
         ("syncs", |network| network.beats[1].syncing = true, None),
-        ("damaged", |network| network.history(2).damaged = true, None),
+        (
+            "damaged",
+            |network| network.history(2).has_damaged_blocks = true,
+            None,
+        ),
         (
             "lost its data",
             |network| network.beats[1].data_lost = true,
@@ -379,7 +387,7 @@ fn a_successor_needs_room_for_the_largest_full_copy() {
 fn nobody_is_designated_unless_a_trusted_node_holds_the_first_block() {
     let mut network = Network::new(10);
     for beat in &mut network.beats[..4] {
-        beat.oldest = Height(60);
+        beat.oldest_block = Height(60);
     }
     network.record(5).approval = SeatApproval::Revoked;
     assert_eq!(network.round(&ALL), [], "only a stranger holds it");
@@ -416,17 +424,22 @@ fn a_full_copy_runs_and_its_data_stays_until_its_successor_has_every_block() {
             &NodeId::numbered(5),
             &state.kernel.liveness_verdicts(*now),
         );
-        (serves, expiry::kept_shown(state, *now)[0].held_by.is_some())
+        (
+            serves,
+            expiry::kept_shown(state, *now)[0]
+                .retention_reason
+                .is_some(),
+        )
     };
     // node5 was the second full copy. node2 has every block, and may prune at any time.
-    network.history(2).full_copy = false;
-    network.record(2).full_copy = false;
-    network.record(5).full_copy = true;
+    network.history(2).keeps_every_block = false;
+    network.record(2).keeps_all_blocks = false;
+    network.record(5).keeps_all_blocks = true;
     network.record(5).leaving = Some(DepartureKind::Drain);
-    network.beats[2].oldest = Height(60);
+    network.beats[2].oldest_block = Height(60);
     network.round(&ALL);
     assert_eq!(is_needed(&network), (true, true));
-    network.history(2).full_copy = true;
+    network.history(2).keeps_every_block = true;
     network.round(&ALL);
     assert_eq!(is_needed(&network), (false, false));
 }
@@ -434,7 +447,7 @@ fn a_full_copy_runs_and_its_data_stays_until_its_successor_has_every_block() {
 #[test]
 fn a_drained_full_copy_runs_until_others_are_known_to_hold_its_blocks() {
     let mut network = Network::pruning();
-    network.record(5).full_copy = true;
+    network.record(5).keeps_all_blocks = true;
     network.record(5).leaving = Some(DepartureKind::Drain);
     let serves = |network: &Network| {
         let Network { state, now, .. } = network;
@@ -469,14 +482,14 @@ fn a_sync_on_the_same_disk_is_no_growth_and_the_rate_is_stored() {
         for _ in 0..rounds {
             free -= step;
             for beat in &mut network.beats[..2] {
-                beat.resources = Some(Resources {
+                beat.resources = Some(NodeResourceUsage {
                     cpu_percent: 0,
                     memory_bytes: 0,
                     disk_free_bytes: free,
                     disk_total_bytes: 120 * GIB,
                     disk_id: 7,
                     data_bytes: GIB,
-                    reads: None,
+                    read_load: None,
                     finality: None,
                 });
             }
@@ -515,7 +528,7 @@ fn the_volume_of_a_node_that_exited_on_a_full_disk_is_short() {
     }
     let full = VolumeToExpand {
         node: NodeId::numbered(1),
-        size_bytes: None,
+        current_size_bytes: None,
     };
     assert_eq!(volumes::short(&state.kernel, AT), [full]);
     beat(&mut state, AT, 1, 100);

@@ -28,7 +28,7 @@ pub(crate) fn short(state: &KernelState, now: Now) -> Vec<VolumeToExpand> {
             let fault = managed.backoff.refusal()?;
             return (fault.code == DISK_FULL && managed.should_run()).then(|| VolumeToExpand {
                 node: managed.record.label.clone(),
-                size_bytes: None,
+                current_size_bytes: None,
             });
         };
         let resources = beat.resources?;
@@ -42,7 +42,7 @@ pub(crate) fn short(state: &KernelState, now: Now) -> Vec<VolumeToExpand> {
         let is_current = now.saturating_sub(*at) < state.rules.timings.unhealthy_after;
         (is_short && is_current && managed.should_run()).then(|| VolumeToExpand {
             node: managed.record.label.clone(),
-            size_bytes: Some(size),
+            current_size_bytes: Some(size),
         })
     };
     state.nodes.all().values().filter_map(short).collect()

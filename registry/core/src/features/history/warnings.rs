@@ -16,7 +16,7 @@ use crate::{
     kernel::nodes::Node,
     mutant,
     types::{
-        policy::{AlertPolicy, ConditionDeclaration},
+        policy::{AlertPolicy, HealthConditionDeclaration},
         text::join_labels,
     },
 };
@@ -63,7 +63,7 @@ pub enum HistoryWarning {
 
 impl HistoryWarning {
     /// Declares each warning as a condition.
-    pub fn declarations() -> Vec<ConditionDeclaration> {
+    pub fn declarations() -> Vec<HealthConditionDeclaration> {
         let blocks = || BlockRanges::of(Height(1), Height(97_953));
         vec![
             AlertPolicy::critical("AxolotlHistoryMissing")
@@ -256,8 +256,14 @@ fn to_start(cluster: &Cluster, census: &Census<'_>, blocks: &BlockRanges) -> Vec
         let may_help =
             was_trusted && !runs && !node.has_lost_data() && record.superseded_by.is_none();
         let depth = Reverse(cluster.history_floor.depth_of(&record.public_key));
-        (may_help && holds != Some(false))
-            .then(|| (holds.is_none(), depth, record.number, record.label.clone()))
+        (may_help && holds != Some(false)).then(|| {
+            (
+                holds.is_none(),
+                depth,
+                record.node_number,
+                record.label.clone(),
+            )
+        })
     };
     let mut ranked: Vec<_> = state.nodes.all().values().filter_map(rank).collect();
     ranked.sort();

@@ -9,8 +9,8 @@ use axolotl_common::{
 
 use super::waits::Wait;
 use crate::types::{
-    logged::{FailureCause, LoggedEvent, LoggedSpawnReason},
-    milestone::BallotReason,
+    logged::{IncidentRelevantEvent, LoggedSpawnReason, NodeFailureCause},
+    milestone::RecoveryBallotReason,
     reason::DeliberateStop,
 };
 
@@ -45,22 +45,22 @@ pub(crate) enum Trigger {
 impl Trigger {
     /// Returns the trigger in an event, with the event as its cause.
     pub(crate) fn of(event: &Event) -> Option<(Self, Notice)> {
-        let trigger = match LoggedEvent::parse(event)? {
-            LoggedEvent::Faulty { node }
-            | LoggedEvent::Failed {
+        let trigger = match IncidentRelevantEvent::parse(event)? {
+            IncidentRelevantEvent::Faulty { node }
+            | IncidentRelevantEvent::Failed {
                 node,
-                why: FailureCause::Exited,
+                why: NodeFailureCause::Exited,
             } => Self::Failure(node),
-            LoggedEvent::Failed {
+            IncidentRelevantEvent::Failed {
                 node,
-                why: FailureCause::Silent,
+                why: NodeFailureCause::Silent,
             } => Self::Silence(node),
-            LoggedEvent::Stopped { node, how } if how != DeliberateStop::Drained => {
+            IncidentRelevantEvent::Stopped { node, how } if how != DeliberateStop::Drained => {
                 Self::Failure(node)
             }
-            LoggedEvent::Replacement { node } => Self::GivenUp(node),
-            LoggedEvent::BallotOpened {
-                why: BallotReason::QuorumLost,
+            IncidentRelevantEvent::Replacement { node } => Self::GivenUp(node),
+            IncidentRelevantEvent::BallotOpened {
+                why: RecoveryBallotReason::QuorumLost,
             } => Self::QuorumLost,
             _ => return None,
         };
@@ -103,8 +103,8 @@ pub(super) enum Fact {
 
 /// Returns the epoch that came into force with an event.
 pub(crate) fn epoch_of(event: &Event) -> Option<Epoch> {
-    match LoggedEvent::parse(event)? {
-        LoggedEvent::EpochInForce { epoch, .. } => Some(epoch),
+    match IncidentRelevantEvent::parse(event)? {
+        IncidentRelevantEvent::EpochInForce { epoch, .. } => Some(epoch),
         _ => None,
     }
 }
@@ -112,32 +112,39 @@ pub(crate) fn epoch_of(event: &Event) -> Option<Epoch> {
 impl Fact {
     pub(super) fn of(event: &Event) -> Option<Self> {
         let reached = |node, stage| Self::Reached { node, stage };
-        Some(match LoggedEvent::parse(event)? {
-            LoggedEvent::IncidentDetected { node, cause } => Self::Detected { node, cause },
-            LoggedEvent::Spawned { node } => reached(node, IncidentStage::Started),
-            LoggedEvent::CaughtUp { node } => reached(node, IncidentStage::Synced),
-            LoggedEvent::StartedVoting { node } => reached(node, IncidentStage::Voting),
-            LoggedEvent::NodeAdded {
+        Some(match IncidentRelevantEvent::parse(event)? {
+            IncidentRelevantEvent::IncidentDetected { node, cause } => {
+                Self::Detected { node, cause }
+            }
+            IncidentRelevantEvent::Spawned { node } => reached(node, IncidentStage::Started),
+            IncidentRelevantEvent::CaughtUp { node } => reached(node, IncidentStage::Synced),
+            IncidentRelevantEvent::StartedVoting { node } => reached(node, IncidentStage::Voting),
+            IncidentRelevantEvent::NodeAdded {
                 node,
                 why:
                     LoggedSpawnReason::Failed { node: replaces }
                     | LoggedSpawnReason::Leaving { node: replaces },
             } => Self::Added { node, replaces },
-            LoggedEvent::GenesisFormed { validators }
-            | LoggedEvent::EpochInForce { validators, .. } => Self::Epoch { validators },
-            LoggedEvent::BlocksStopped { seconds, .. } => Self::Halted {
+            IncidentRelevantEvent::GenesisFormed { validators }
+            | IncidentRelevantEvent::EpochInForce { validators, .. } => Self::Epoch { validators },
+            IncidentRelevantEvent::BlocksStopped {
+                last_block_age_s: seconds,
+                ..
+            } => Self::Halted {
                 cause: as_cause(event),
                 ago_ms: seconds.saturating_mul(1_000),
             },
-            LoggedEvent::BlocksResumed { .. } => Self::Resumed,
-            LoggedEvent::BallotOpened { .. } => Self::Ballot,
-            LoggedEvent::RecordSigned {} => Self::RecoverySigned,
-            LoggedEvent::Started {}
-            | LoggedEvent::QuorumReturned
-            | LoggedEvent::GivenUp {}
-            | LoggedEvent::TakenOver { sealed: false } => Self::RecoveryEnded,
-            LoggedEvent::IncidentMeasured {
-                incident,
+            IncidentRelevantEvent::BlocksResumed { .. } => Self::Resumed,
+            IncidentRelevantEvent::BallotOpened { .. } => Self::Ballot,
+            IncidentRelevantEvent::RecordSigned {} => Self::RecoverySigned,
+            IncidentRelevantEvent::Started {}
+            | IncidentRelevantEvent::QuorumReturned
+            | IncidentRelevantEvent::GivenUp {}
+            | IncidentRelevantEvent::TakenOver {
+                validators_had_sealed: false,
+            } => Self::RecoveryEnded,
+            IncidentRelevantEvent::IncidentMeasured {
+                opening_event_id: incident,
                 longest_wait_ms,
             } => Self::Measured {
                 incident,

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use axolotl_common::{
     Member, NodeId, PublicKey, SignedRecord,
     registry_api::{
-        ClientImpact, Event, IncidentStage, IncidentsResponse, NodeState, SampleRange,
-        SamplesResponse,
+        ClientImpact, Event, IncidentStage, IncidentsResponse, NodeState, SampleTimeRange,
+        TimeSeriesResponse,
     },
 };
 
@@ -26,7 +26,7 @@ use crate::{
     },
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, Moment, TurnOutput},
+        effect::{Effect, EffectCollector, Moment},
     },
 };
 
@@ -85,9 +85,9 @@ impl Monitor {
         &mut self,
         state: &KernelState,
         verdicts: &LivenessVerdicts,
-        out: &mut TurnOutput,
+        out: &mut EffectCollector,
     ) {
-        let at = out.at;
+        let at = out.input_time;
         let triggers: Vec<_> = out.events().filter_map(Trigger::of).collect();
         let mut followed = self.follow(out, 0);
         if std::mem::take(&mut self.is_restored) {
@@ -131,7 +131,7 @@ impl Monitor {
     }
 
     /// Announces the epoch in force if the log lacks it: events become durable later than epochs, and a crash can lose them.
-    fn repeat_lost_epoch(&self, state: &KernelState, out: &mut TurnOutput) {
+    fn repeat_lost_epoch(&self, state: &KernelState, out: &mut EffectCollector) {
         let Some(set) = state.membership.chain().map(|chain| &chain.validators) else {
             return;
         };
@@ -146,7 +146,7 @@ impl Monitor {
     }
 
     /// Passes on the events of this turn, except for the first `skipped`. Returns the number of all.
-    fn follow(&mut self, out: &mut TurnOutput, skipped: usize) -> usize {
+    fn follow(&mut self, out: &mut EffectCollector, skipped: usize) -> usize {
         let events = out.events().skip(skipped);
         let completed: Vec<_> = events
             .flat_map(|event| self.incidents.follow(event))
@@ -158,8 +158,8 @@ impl Monitor {
     }
 
     /// Starts a meter for each new incident, and reports the result once the witnesses have covered its end.
-    fn measure(&mut self, state: &KernelState, out: &mut TurnOutput) {
-        let at = out.at;
+    fn measure(&mut self, state: &KernelState, out: &mut EffectCollector) {
+        let at = out.input_time;
         let timeout = state.rules.timings.unhealthy_after.as_millis() as u64;
         let mut before = std::mem::take(&mut self.meters);
         for timeline in self.incidents.timelines() {
@@ -178,7 +178,7 @@ impl Monitor {
                 let waits = witnesses().filter(covers_end).map(|(wait, _)| wait);
                 if let Some(longest_wait_ms) = median(waits).filter(|_| is_due) {
                     out.event(&ClusterEvent::IncidentMeasured {
-                        incident,
+                        opening_event_id: incident,
                         longest_wait_ms,
                     });
                 }
@@ -210,7 +210,7 @@ impl Monitor {
             });
             timeline.shown(so_far.map(|longest_wait_ms| ClientImpact {
                 longest_wait_ms,
-                complete: false,
+                covers_whole_incident: false,
             }))
         };
         let newest_first = self.incidents.timelines().iter().rev();
@@ -223,9 +223,9 @@ impl Monitor {
     pub(crate) fn samples(
         &self,
         at: Moment,
-        range: SampleRange,
+        range: SampleTimeRange,
         nodes: Option<&[NodeId]>,
-    ) -> SamplesResponse {
+    ) -> TimeSeriesResponse {
         self.samples.shown(at, range, nodes)
     }
 }
@@ -278,9 +278,9 @@ fn validators_before(state: &KernelState, events: &[Event]) -> BTreeSet<NodeId> 
     };
     let first_change = events.iter().find_map(incidents::epoch_of);
     let previous = first_change.and_then(|epoch| {
-        let succeeds = chain.records.get(&epoch)?.record.succeeds;
+        let succeeds = chain.epoch_records.get(&epoch)?.record.predecessor_hash;
         let reference = chain.document.chain();
-        let mut earlier = chain.records.range(..epoch).map(|(_, signed)| signed);
+        let mut earlier = chain.epoch_records.range(..epoch).map(|(_, signed)| signed);
         earlier.rfind(|signed: &&SignedRecord| signed.record.hash(&reference) == succeeds)
     });
     let members = previous.map_or(chain.validators.members(), |signed| &signed.record.members);

@@ -11,7 +11,9 @@ use std::collections::BTreeMap;
 use axolotl_common::{
     NodeId,
     membership::MAX_MEMBERS,
-    registry_api::{ChainSeries, Heartbeat, MAX_SPARES, NodeSeries, SampleRange, SamplesResponse},
+    registry_api::{
+        ChainSeries, Heartbeat, MAX_SPARES, NodeSeries, SampleTimeRange, TimeSeriesResponse,
+    },
 };
 
 use self::series::{
@@ -128,7 +130,7 @@ fn sample_at(now: Now) -> u64 {
 fn values_of(beat: &Heartbeat) -> [Option<u64>; 8] {
     let resources = beat.resources;
     let finality = resources.and_then(|resources| resources.finality);
-    let reads = resources.and_then(|resources| resources.reads);
+    let reads = resources.and_then(|resources| resources.read_load);
     [
         resources.map(|resources| resources.cpu_percent.into()),
         resources.map(|resources| resources.memory_bytes / KIB),
@@ -222,16 +224,16 @@ impl Samples {
     pub(crate) fn shown(
         &self,
         at: Moment,
-        range: SampleRange,
+        range: SampleTimeRange,
         wanted: Option<&[NodeId]>,
-    ) -> SamplesResponse {
+    ) -> TimeSeriesResponse {
         let (tier, per_row, count) = match range {
-            SampleRange::TenMinutes => (Tier::Fine, 1, FINE_ROWS / 6),
-            SampleRange::Hour => (Tier::Fine, 1, FINE_ROWS),
+            SampleTimeRange::TenMinutes => (Tier::Fine, 1, FINE_ROWS / 6),
+            SampleTimeRange::Hour => (Tier::Fine, 1, FINE_ROWS),
             // The last hour is all that there is.
             _ if self.chain.newest() < FINE_ROWS => (Tier::Fine, 1, FINE_ROWS),
-            SampleRange::SixHours => (Tier::Coarse, SAMPLES_PER_COARSE_ROW, COARSE_ROWS / 4),
-            SampleRange::Day => (Tier::Coarse, SAMPLES_PER_COARSE_ROW, COARSE_ROWS),
+            SampleTimeRange::SixHours => (Tier::Coarse, SAMPLES_PER_COARSE_ROW, COARSE_ROWS / 4),
+            SampleTimeRange::Day => (Tier::Coarse, SAMPLES_PER_COARSE_ROW, COARSE_ROWS),
         };
         let end = self.chain.newest() / per_row + 1;
         let rows = end.saturating_sub(count)..end;
@@ -255,7 +257,7 @@ impl Samples {
                 cpu_percent: values(0, 1),
                 memory_bytes: values(1, KIB),
                 disk_free_bytes: values(2, KIB),
-                pending: values(3, 1),
+                max_pending_transactions: values(3, 1),
                 finality_p50_ms: values(4, 1),
                 finality_p99_ms: values(5, 1),
                 reads_per_second: values(6, 1),
@@ -266,19 +268,19 @@ impl Samples {
         let is_wanted = |label: &&NodeId| wanted.is_none_or(|wanted| wanted.contains(label));
         let chosen = available.iter().filter(is_wanted).take(MAX_NODES_SHOWN);
         let chosen = chosen.filter_map(|label| self.nodes.get_key_value(label));
-        SamplesResponse {
-            start: rfc3339(at.wall_ms.saturating_sub(age.as_millis() as u64)),
-            now: rfc3339(at.wall_ms),
-            step_s,
+        TimeSeriesResponse {
+            first_sample_time: rfc3339(at.wall_ms.saturating_sub(age.as_millis() as u64)),
+            registry_time: rfc3339(at.wall_ms),
+            sample_interval_s: step_s,
             chain: ChainSeries {
                 blocks_per_second: of_chain(0).map(per_second).collect(),
                 transactions_per_second: of_chain(1).map(per_second).collect(),
-                voting: of_chain(2).collect(),
+                min_voting_validators: of_chain(2).collect(),
                 longest_wait_ms: of_chain(3).collect(),
                 base_fee_wei: of_chain(4).zip(of_chain(5)).map(base_fee).collect(),
             },
             nodes: chosen.map(of_node).collect(),
-            available,
+            nodes_with_samples: available,
         }
     }
 }

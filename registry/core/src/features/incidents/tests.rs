@@ -4,16 +4,16 @@ use IncidentStage::{Detected, QuorumLost, Seated, Started, Synced, Voting};
 use axolotl_common::{
     ChainId, Epoch, Height,
     recovery::{Ballot, RegistryStart, StartId},
-    registry_api::{Incident, Resolution, RuntimeInfo, Symptom, SymptomCode},
+    registry_api::{Incident, NodeSymptom, Resolution, RuntimeInfo, SymptomCode},
 };
 
 use super::{timeline::MAX_STEPS, *};
 use crate::{
     Now,
     types::{
-        effect::{Moment, TurnOutput},
+        effect::{EffectCollector, Moment},
         instance::CrashCause,
-        milestone::{BallotReason, RecoveryMilestone, StagingProgress},
+        milestone::{DraftStagingProgress, RecoveryBallotReason, RecoveryMilestone},
         plan::{PlanWaitReason, SpawnReason},
         reason::{DeliberateStop, NodeStateReason},
     },
@@ -27,8 +27,8 @@ fn exited(number: u64) -> ClusterEvent {
     ClusterEvent::Exited {
         node: node(number),
         how: CrashCause::Signal { signal: 9 },
-        wait_ms: 250,
-        crashes: 1,
+        restart_delay_ms: 250,
+        consecutive_crashes: 1,
     }
 }
 
@@ -38,7 +38,12 @@ fn failed(number: u64, why: NodeStateReason) -> ClusterEvent {
 }
 
 fn silent(number: u64) -> ClusterEvent {
-    failed(number, NodeStateReason::Silent { seconds: Some(15) })
+    failed(
+        number,
+        NodeStateReason::Silent {
+            heartbeat_age_s: Some(15),
+        },
+    )
 }
 
 fn restarted(number: u64) -> ClusterEvent {
@@ -76,24 +81,27 @@ fn epoch(validators: &[u64]) -> ClusterEvent {
     }
 }
 
-fn ballot(why: BallotReason) -> ClusterEvent {
+fn ballot(why: RecoveryBallotReason) -> ClusterEvent {
     let id = StartId([1; 16]);
-    let start = RegistryStart { counter: 1, id };
+    let start = RegistryStart {
+        start_number: 1,
+        id,
+    };
     ClusterEvent::Recovery(RecoveryMilestone::BallotOpened {
         ballot: Ballot { start, attempt: 1 },
-        epoch: Epoch(0),
+        seal_through_epoch: Epoch(0),
         why,
     })
 }
 
 fn signed() -> ClusterEvent {
-    ClusterEvent::Recovery(RecoveryMilestone::RecordSigned(StagingProgress {
+    ClusterEvent::Recovery(RecoveryMilestone::RecordSigned(DraftStagingProgress {
         epoch: Epoch(1),
         new_validators: 4,
-        new_staged: 4,
-        new_needed: 3,
-        old_staged: 2,
-        old_needed: 2,
+        new_validators_staged: 4,
+        new_validators_needed: 3,
+        old_validators_staged: 2,
+        old_validators_needed: 2,
     }))
 }
 
@@ -122,7 +130,7 @@ impl Log {
         for occurrence in occurrences {
             self.second += 1;
             let (now, wall_ms) = (Now::ZERO, 1_000 * self.second);
-            let mut out = TurnOutput::new(Moment { now, wall_ms }, 2 * self.second);
+            let mut out = EffectCollector::new(Moment { now, wall_ms }, 2 * self.second);
             out.event(&occurrence);
             let event = out.events().next().unwrap().clone();
             self.counts.extend(self.incidents.follow(&event));
@@ -151,14 +159,20 @@ impl Log {
 /// Returns each step with the number of its node, or 0.
 fn steps(incident: &Incident) -> Vec<(IncidentStage, u64)> {
     let number = |node: &Option<NodeId>| node.as_ref().and_then(NodeId::number).unwrap_or(0);
-    let steps = incident.timeline.iter();
+    let steps = incident.steps.iter();
     steps.map(|step| (step.stage, number(&step.node))).collect()
 }
 
 #[test]
 fn each_way_of_healing_is_one_incident() {
     let how = CrashCause::ExitStatusUnknown;
-    let crashed = failed(3, NodeStateReason::Exited { how, crashes: 1 });
+    let crashed = failed(
+        3,
+        NodeStateReason::Exited {
+            how,
+            consecutive_crashes: 1,
+        },
+    );
     let unfit = PlanWaitReason::Replacement {
         node: node(3),
         why: NodeStateReason::DataLost,
@@ -235,7 +249,7 @@ fn planned_work_and_other_nodes_open_none() {
         epoch(&[1, 5, 3, 4]),
         exited(2),
         silent(9),
-        ballot(BallotReason::QuorumReturning),
+        ballot(RecoveryBallotReason::QuorumReturning),
     ]);
     assert_eq!((log.shown(), log.counts), (vec![], vec![]));
 }
@@ -245,14 +259,14 @@ fn a_crash_loop_is_one_incident_and_a_later_crash_another() {
     let crash = || [exited(3), restarted(3), synced(3), voting(3)];
     let mut log = Log::of(crash());
     log.extend([ClusterEvent::IncidentMeasured {
-        incident: 3,
+        opening_event_id: 3,
         longest_wait_ms: Some(80),
     }]);
     assert_eq!(log.only().impact.unwrap().longest_wait_ms, Some(80));
     log.extend([exited(3), added(5, 3), spawned(5)]);
     let open = log.only();
     assert_eq!((open.resolution, open.impact), (None, None));
-    assert_eq!(open.successors, [node(5)]);
+    assert_eq!(open.replacement_nodes, [node(5)]);
     assert_eq!(
         log.incidents.awaited(),
         [(node(5), Synced), (node(3), Voting)]
@@ -262,7 +276,7 @@ fn a_crash_loop_is_one_incident_and_a_later_crash_another() {
     log.extend([restarted(3), synced(3), voting(3)]);
     let ended = log.only();
     assert_eq!(ended.resolution, Some(Resolution::Restart));
-    assert_eq!(ended.successors, []);
+    assert_eq!(ended.replacement_nodes, []);
     assert_eq!(log.incidents.awaited(), []);
 
     log.second += RELAPSE_MS / 1_000;
@@ -275,11 +289,11 @@ fn a_recovery_merges_the_failures_that_cost_the_quorum() {
     let mut log = Log::of([exited(3), silent(4), spawned(5)]);
     assert_eq!(log.shown().len(), 2);
     log.extend([
-        ballot(BallotReason::QuorumLost),
+        ballot(RecoveryBallotReason::QuorumLost),
         spawned(6),
         synced(5),
         synced(6),
-        ballot(BallotReason::StagingStuck),
+        ballot(RecoveryBallotReason::StagingStuck),
         signed(),
         epoch(&[1, 2, 5, 6]),
         voting(5),
@@ -314,17 +328,26 @@ fn a_recovery_merges_the_failures_that_cost_the_quorum() {
 fn a_quorum_that_returns_is_no_recovery() {
     let (unsealed, quorum) = (3, 3);
     let registry_restarted = ClusterEvent::Started {
-        start: 2,
+        registry_start_counter: 2,
         chain_id: ChainId(1),
-        nodes: 4,
+        registered_nodes: 4,
     };
     for end in [
         ClusterEvent::Recovery(RecoveryMilestone::QuorumReturned),
-        ClusterEvent::Recovery(RecoveryMilestone::GivenUp { unsealed, quorum }),
-        ClusterEvent::Recovery(RecoveryMilestone::TakenOver { sealed: false }),
+        ClusterEvent::Recovery(RecoveryMilestone::GivenUp {
+            live_unsealed_validators: unsealed,
+            quorum,
+        }),
+        ClusterEvent::Recovery(RecoveryMilestone::TakenOver {
+            validators_had_sealed: false,
+        }),
         registry_restarted,
     ] {
-        let mut log = Log::of([silent(3), ballot(BallotReason::QuorumLost), silent(4)]);
+        let mut log = Log::of([
+            silent(3),
+            ballot(RecoveryBallotReason::QuorumLost),
+            silent(4),
+        ]);
         log.extend([voting(3), voting(4)]);
         assert_eq!(log.only().resolution, None);
         log.extend([end, epoch(&[1, 2, 3, 4, 5])]);
@@ -335,10 +358,10 @@ fn a_quorum_that_returns_is_no_recovery() {
 
 #[test]
 fn faults_of_a_running_validator_open_one() {
-    let symptom = || Symptom {
+    let symptom = || NodeSymptom {
         code: SymptomCode::NotVoting,
         text: String::new(),
-        age_ms: 0,
+        last_vote_age_ms: 0,
         height: Height(1),
         reporters: Vec::new(),
     };
@@ -373,7 +396,7 @@ fn the_log_of_an_earlier_release_has_none() {
         exited(3),
         restarted(3),
         silent(4),
-        ballot(BallotReason::QuorumLost),
+        ballot(RecoveryBallotReason::QuorumLost),
         spawned(5),
     ]);
     log.extend([signed(), epoch(&[1, 2, 3, 5])]);
@@ -402,6 +425,6 @@ fn incidents_and_their_steps_are_bounded() {
         "an open one stays"
     );
     let crash_loop = &shown[MAX_INCIDENTS - 1];
-    assert_eq!(crash_loop.timeline.len(), MAX_STEPS);
-    assert_eq!(crash_loop.timeline[0].event, crash_loop.id);
+    assert_eq!(crash_loop.steps.len(), MAX_STEPS);
+    assert_eq!(crash_loop.steps[0].event_id, crash_loop.id);
 }

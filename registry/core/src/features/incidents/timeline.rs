@@ -143,7 +143,7 @@ impl Timeline {
             stage,
             time: event.time.clone(),
             node: node.cloned(),
-            event: event.id,
+            event_id: event.id,
         });
         while self.steps.len() > MAX_STEPS {
             let bystander = self.steps.iter().position(|step| !self.concerns(step));
@@ -207,7 +207,7 @@ impl Timeline {
         self.is_recovering |= other.is_recovering;
         self.is_halted |= other.is_halted;
         self.steps.extend(other.steps);
-        self.steps.sort_by_key(|step| step.event);
+        self.steps.sort_by_key(|step| step.event_id);
         self.steps.dedup();
         self
     }
@@ -245,7 +245,7 @@ impl Timeline {
     pub(super) fn measured(&mut self, longest_wait_ms: Wait) {
         self.impact = Some(ClientImpact {
             longest_wait_ms,
-            complete: true,
+            covers_whole_incident: true,
         });
     }
 
@@ -283,13 +283,13 @@ impl Timeline {
             id: self.id,
             cause: self.cause.clone(),
             nodes: self.nodes.clone(),
-            successors: self
+            replacement_nodes: self
                 .successors
                 .iter()
                 .chain(&self.expected)
                 .cloned()
                 .collect(),
-            timeline: steps.cloned().collect(),
+            steps: steps.cloned().collect(),
             resolution: self.ended_ms.map(|_| self.resolution()),
             duration_ms: self.ended_ms.map(|ms| ms.saturating_sub(self.detected_ms)),
             impact: self.impact.or(so_far),

@@ -70,7 +70,7 @@ impl Waits {
         self.runs.retain(|_, run| is_recent(run.last_ms));
         let before = self.runs.remove(&beat.node_id);
         let Some(report) = beat.commits else { return };
-        let previous = (beat.incarnation, beat.seq.saturating_sub(1));
+        let previous = (beat.incarnation, beat.sequence_number.saturating_sub(1));
         let (first_ms, mut entries) = match before {
             Some(run) if run.position == previous => (run.first_ms, run.entries),
             _ => (wall_ms, VecDeque::new()),
@@ -93,7 +93,7 @@ impl Waits {
         let run = Run {
             first_ms,
             last_ms: wall_ms,
-            position: (beat.incarnation, beat.seq),
+            position: (beat.incarnation, beat.sequence_number),
             entries,
         };
         self.runs.insert(beat.node_id.clone(), run);

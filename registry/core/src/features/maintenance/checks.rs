@@ -29,7 +29,7 @@ use crate::{
         planner::{
             cordon::shortfall,
             observed::{CandidateStage, Seat},
-            permits::{Inhibitor, Operation},
+            permits::{AutomaticOperation, Inhibitor},
         },
         state::KernelState,
     },
@@ -60,7 +60,7 @@ pub(crate) fn store_members<'a>(
     let placed = |place: Option<&Zone>| -> Vec<&'a EtcdMember> {
         let voters = control.etcd_members.iter().filter(|member| member.is_voter);
         voters
-            .filter(|member| zone_at(state, &member.url).as_ref() == place)
+            .filter(|member| zone_at(state, &member.peer_url).as_ref() == place)
             .collect()
     };
     let inside = placed(Some(zone));
@@ -227,7 +227,7 @@ impl ZoneCheck<'_> {
         let is_up = |member: &EtcdMember| member.is_voter && member.health == EtcdMemberHealth::Up;
         let suspects = store_members(&cluster.kernel, control, zone);
         let mut lost = suspects.iter().filter(|member| is_up(member)).count();
-        if !suspects.iter().any(|member| is_inside(&member.url)) {
+        if !suspects.iter().any(|member| is_inside(&member.peer_url)) {
             // One of the members of unknown place is assumed to go with the zone, unless it has gone already.
             let is_off = excused_nodes(&cluster.kernel).next().is_some()
                 && excused_nodes(&cluster.kernel).all(|node| !self.is_heard(node));
@@ -254,7 +254,7 @@ impl ZoneCheck<'_> {
         let lasting = self
             .deployment
             .permits
-            .lasting_refusal(Operation::ChangeValidators);
+            .lasting_refusal(AutomaticOperation::ChangeValidators);
         let recovers = self.deployment.observed.recovery.is_some();
         lasting
             .cloned()

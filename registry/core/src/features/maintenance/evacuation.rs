@@ -10,7 +10,7 @@ use crate::{
     kernel::planner::{
         PlanContext, members_after_swap,
         observed::{Candidate, CandidateStage, ObservedCluster, Seat},
-        permits::Operation,
+        permits::AutomaticOperation,
         propose, ready_member,
     },
     types::{
@@ -51,7 +51,7 @@ fn successors<'a>(
         (
             seat.condition.is_voting(),
             !seat.is_leader,
-            Reverse(seat.number),
+            Reverse(seat.node_number),
         )
     });
     let mut pairs = Vec::new();
@@ -92,10 +92,18 @@ pub(crate) fn evacuate(view: PlanContext<'_>, plan: &mut Plan) {
         observed.pending_change.is_some() || view.has_planned_restart() || plan.proposes_record();
     if let Some((seat, newcomer)) = next_move(observed)
         && !is_busy
-        && view.check_permit(Operation::ChangeValidators, plan)
+        && view.check_permit(AutomaticOperation::ChangeValidators, plan)
     {
         let (node, by) = (seat.member.node_id.clone(), newcomer.node_id.clone());
         let members = members_after_swap(observed, seat, newcomer);
-        propose(observed, members, SeatChange::Evacuated { node, by }, plan);
+        propose(
+            observed,
+            members,
+            SeatChange::Evacuated {
+                node,
+                successor: by,
+            },
+            plan,
+        );
     }
 }

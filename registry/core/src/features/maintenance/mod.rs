@@ -28,7 +28,7 @@ use crate::{
     kernel::feature_requests::CordonRequest,
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, TurnOutput},
+        effect::{Effect, EffectCollector},
         stored::StoreWrite,
     },
 };
@@ -65,7 +65,7 @@ impl Maintenance {
         self.in_force().map(|one| CordonRequest {
             zone: one.zone.clone(),
             nodes: one.nodes.clone(),
-            moves_seats: one.stage == ReservationStage::Held,
+            evacuates_validators: one.stage == ReservationStage::Held,
         })
     }
 
@@ -87,22 +87,22 @@ impl Maintenance {
     }
 
     /// Stores an operator's request. Earlier reports no longer count.
-    pub(crate) fn request(&mut self, reservation: Reservation, out: &mut TurnOutput) {
-        self.requested_at = out.at.now;
+    pub(crate) fn request(&mut self, reservation: Reservation, out: &mut EffectCollector) {
+        self.requested_at = out.input_time.now;
         self.put(Some(reservation), out);
     }
 
-    pub(crate) fn put(&mut self, reservation: Option<Reservation>, out: &mut TurnOutput) {
+    pub(crate) fn put(&mut self, reservation: Option<Reservation>, out: &mut EffectCollector) {
         out.persist(StoreWrite::Maintenance(reservation.clone()));
         out.push(Effect::Replan);
         self.reservation = reservation;
     }
 
     /// Lets the reservation expire if its time has come.
-    pub(crate) fn expire(&mut self, out: &mut TurnOutput) {
+    pub(crate) fn expire(&mut self, out: &mut EffectCollector) {
         let due = self
             .reservation()
-            .filter(|one| !one.expired && out.at.wall_ms >= one.until_ms);
+            .filter(|one| !one.expired && out.input_time.wall_ms >= one.until_ms);
         if let Some(mut reservation) = due.cloned() {
             let zone = reservation.zone.clone();
             reservation.expired = true;

@@ -12,12 +12,12 @@ use super::{
 use crate::{
     cluster::Cluster,
     kernel::{
-        fleet::lifecycle::{ManagedNode, StartResponsibility},
+        fleet::lifecycle::{ManagedNode, NodeStartResponsibility},
         state::KernelState,
     },
     types::{
         cluster_event::ClusterEvent,
-        effect::TurnOutput,
+        effect::EffectCollector,
         refusal::{CallRefusal, RequestFieldFault},
     },
 };
@@ -97,7 +97,11 @@ pub(crate) fn is_complete(check: &ZoneCheck<'_>, reservation: &Reservation) -> b
 }
 
 /// Leaves a stage that is complete.
-pub(crate) fn advance(cluster: &mut Cluster, mut reservation: Reservation, out: &mut TurnOutput) {
+pub(crate) fn advance(
+    cluster: &mut Cluster,
+    mut reservation: Reservation,
+    out: &mut EffectCollector,
+) {
     if reservation.stage == ReservationStage::Returning {
         reservation.stage = ReservationStage::Rebalancing;
         cluster.maintenance.put(Some(reservation), out);
@@ -111,12 +115,16 @@ pub(crate) fn advance(cluster: &mut Cluster, mut reservation: Reservation, out: 
 }
 
 /// Starts the stopped nodes of a returning zone: to a runtime, the shutdown of a machine looks like a stop by hand.
-pub(crate) fn revive(state: &mut KernelState, reservation: &Reservation, out: &mut TurnOutput) {
+pub(crate) fn revive(
+    state: &mut KernelState,
+    reservation: &Reservation,
+    out: &mut EffectCollector,
+) {
     if reservation.stage != ReservationStage::Returning {
         return;
     }
     let is_stopped = |managed: &&ManagedNode| {
-        managed.start_responsibility() == StartResponsibility::Operator && !managed.is_running()
+        managed.start_responsibility() == NodeStartResponsibility::Operator && !managed.is_running()
     };
     let stopped: Vec<NodeId> = reservation
         .nodes

@@ -3,7 +3,7 @@
 use axolotl_common::{
     owners::Endorsement,
     registry_api::{
-        BeginMaintenance, Coded, EndMaintenance, EndorsementRequest, MAINTENANCE_EXPIRED,
+        BeginMaintenance, CodedNotice, EndMaintenance, EndorsementRequest, MAINTENANCE_EXPIRED,
         MaintenancePhase, ReplicaStatus, STORE_DEGRADED,
     },
 };
@@ -97,7 +97,7 @@ fn phase(site: &mut Site<'_>) -> Option<MaintenancePhase> {
 }
 
 fn waiting(site: &mut Site<'_>) -> String {
-    site.status().maintenance.unwrap().waiting.unwrap().code
+    site.status().maintenance.unwrap().waits_for.unwrap().code
 }
 
 fn warns(site: &mut Site<'_>, code: &str) -> bool {
@@ -122,7 +122,7 @@ fn probe(site: &mut Site<'_>, prefix: &str, down: &[u8]) {
         };
         control.etcd_members.push(EtcdMember {
             name: url.clone(),
-            url,
+            peer_url: url,
             is_voter: true,
             health,
         });
@@ -159,7 +159,7 @@ fn each_machine_goes_in_turn_without_a_replacement_or_a_warning() {
         let status = site.status();
         assert!(status.consensus_possible);
         assert_eq!(status.warnings, []);
-        assert_eq!(status.readiness.blocked, []);
+        assert_eq!(status.readiness.healing_blocked_by, []);
 
         assert_eq!(end(&mut site, machine), "maintenance_ending");
         assert!(settle(&mut site).is_empty(), "the machine is still booting");
@@ -308,7 +308,9 @@ fn a_lost_quorum_frees_the_reserved_seat() {
     switch(&mut site, 3, false);
     site.running.remove(&1);
     site.pass(20);
-    let waiting = site.input(|core, at| core.reconciler().plan(at)).waiting;
+    let waiting = site
+        .input(|core, at| core.reconciler().plan(at))
+        .wait_reasons;
     let is_replaced = |one: &PlanWaitReason| matches!(one, PlanWaitReason::Replacement { node, .. } if *node == label(4));
     assert!(waiting.iter().any(is_replaced), "{waiting:?}");
     assert_eq!(phase(&mut site), Some(MaintenancePhase::Preparing));

@@ -40,11 +40,11 @@ pub(crate) fn shown(check: &ZoneCheck<'_>, reservation: &Reservation) -> Mainten
     MaintenanceStatus {
         zone: reservation.zone.clone(),
         phase,
-        until: rfc3339(reservation.until_ms),
+        expires_at: rfc3339(reservation.until_ms),
         nodes: excused_nodes(&check.cluster.kernel)
             .map(|node| node.record.label.clone())
             .collect(),
-        waiting,
+        waits_for: waiting,
     }
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn explains(
             down.retain(|one| one.is_down());
             let is_placed = |url: &str| zone_at(&cluster.kernel, url).is_some();
             down.iter()
-                .any(|one| one.name == *member && (down.len() == 1 || is_placed(&one.url)))
+                .any(|one| one.name == *member && (down.len() == 1 || is_placed(&one.peer_url)))
         }
         Warning::SparesMissing { wanted, .. } => {
             let all = candidates::candidates(
@@ -89,7 +89,7 @@ pub(crate) fn explains_disk(state: &KernelState, warning: &DiskWarning) -> bool 
         return false;
     };
     let reserved = excused_nodes(state)
-        .filter(|node| node.record.full_copy)
+        .filter(|node| node.record.keeps_all_blocks)
         .count();
     reserved > 0 && have + reserved >= *wanted
 }

@@ -20,7 +20,7 @@ use crate::{
 fn reads_of(node: &Node) -> u32 {
     let beat = node.volatile.last_heartbeat.as_ref();
     let resources = beat.and_then(|(_, beat)| beat.resources);
-    let reads = resources.and_then(|resources| resources.reads);
+    let reads = resources.and_then(|resources| resources.read_load);
     reads.map_or(0, |reads| reads.per_second)
 }
 
@@ -34,7 +34,7 @@ pub(crate) fn observers(cluster: &Cluster, verdicts: &LivenessVerdicts) -> Obser
         let verdict = node.and_then(|node| verdicts.get(&node.record.label));
         Observer {
             label: label.clone(),
-            number: managed.record.number,
+            number: managed.record.node_number,
             is_ready: verdict.is_some_and(|verdict| verdict.state == NodeState::Healthy),
             serves: node.is_some_and(|node| {
                 serving::serves_history(&cluster.kernel, &node.record.label, verdicts)
@@ -85,9 +85,9 @@ pub(crate) fn observers_shown(
     ObserverStatus {
         min: cluster.kernel.rules.observers.min,
         max: cluster.kernel.rules.observers.max,
-        requested: cluster.scaling.requested,
-        target: fleet.wanted,
-        healthy: fleet.present.iter().filter(|one| one.is_ready).count(),
+        requested_by_operator: cluster.scaling.requested,
+        desired_count: fleet.wanted,
+        healthy_count: fleet.present.iter().filter(|one| one.is_ready).count(),
         reads_per_second: reads.fold(0, u64::saturating_add),
     }
 }

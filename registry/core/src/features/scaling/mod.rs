@@ -14,7 +14,7 @@ use crate::{
     Now,
     cluster::Cluster,
     kernel::planner::{desired::DesiredCluster, observed::ObservedCluster},
-    types::{call::CallError, effect::TurnOutput, refusal::CallRefusal, stored::StoreWrite},
+    types::{call::CallError, effect::EffectCollector, refusal::CallRefusal, stored::StoreWrite},
 };
 
 /// Adapts the number of observers to the load. Returns the decision, if there is one.
@@ -43,7 +43,7 @@ pub(crate) fn review_observers(cluster: &mut Cluster, now: Now) -> Option<Observ
 pub(crate) fn request_observers(
     cluster: &mut Cluster,
     requested: usize,
-    out: &mut TurnOutput,
+    out: &mut EffectCollector,
 ) -> Result<ObserverEvent, CallError> {
     if cluster.kernel.membership.chain().is_none() {
         return Err(CallRefusal::StillForming.into());
@@ -56,7 +56,10 @@ pub(crate) fn request_observers(
     }
     out.persist(StoreWrite::Observers(requested));
     cluster.scaling.requested = requested;
-    let fleet = load::observers(cluster, &cluster.kernel.liveness_verdicts(out.at.now));
+    let fleet = load::observers(
+        cluster,
+        &cluster.kernel.liveness_verdicts(out.input_time.now),
+    );
     Ok(ObserverEvent::ObserversRequested {
         have: fleet.present.len(),
         requested,

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use axolotl_common::NodeId;
 
 use crate::{
-    kernel::planner::{PlanContext, has_failed, permits::Operation},
+    kernel::planner::{PlanContext, has_failed, permits::AutomaticOperation},
     types::{
         plan::{Plan, PlanAction, SpawnReason},
         reason::RemovalReason,
@@ -58,16 +58,19 @@ pub(crate) fn scale(view: PlanContext<'_>, fleet: &ObserverFleet, plan: &mut Pla
     let mut present: Vec<&Observer> = fleet.present.iter().filter(is_of_use).collect();
     let (have, wanted) = (present.len(), fleet.wanted);
     if have < wanted {
-        if !view.check_permit(Operation::AddObserver, plan) {
+        if !view.check_permit(AutomaticOperation::AddObserver, plan) {
             return;
         }
         for have in have..wanted {
-            let why = SpawnReason::Observers { have, wanted };
+            let why = SpawnReason::Observers {
+                current_observers: have,
+                target_observers: wanted,
+            };
             plan.actions.push(PlanAction::Spawn { why });
         }
         return;
     }
-    if !view.permits.allows(Operation::RemoveSurplus) {
+    if !view.permits.allows(AutomaticOperation::RemoveSurplus) {
         return;
     }
     // Those that do not answer yet first, then those that answer least, of these the newest.

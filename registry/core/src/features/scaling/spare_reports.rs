@@ -1,6 +1,6 @@
 //! What the planner and `/status` need to know about spares.
 
-use axolotl_common::registry_api::CatchUp;
+use axolotl_common::registry_api::CatchUpProgress;
 
 use super::{spares::SpareLimits, stalls::SpareReport};
 use crate::{
@@ -39,7 +39,7 @@ pub(crate) fn limits(
 /// Returns how many more spares fit on a shared disk, by the report of the validator with the median data size. The space of one
 /// more node stays free: a spare that filled the disk would stop every validator.
 fn disk_room(state: &KernelState, seats: &[Seat], candidates: &[Candidate]) -> Option<usize> {
-    if !state.rules.shares_disk || state.rules.spare_nodes == 0 {
+    if !state.rules.nodes_share_disk || state.rules.spare_nodes == 0 {
         return None;
     }
     let managed = seats.iter().filter(|seat| seat.instance.is_some());
@@ -65,8 +65,9 @@ pub(crate) fn reports(state: &KernelState, candidates: &[Candidate], now: Now) -
         let node = state.nodes.all().get(&candidate.label)?;
         let loops = candidate.stage == CandidateStage::NotReady(NodeStateReason::CrashLoop);
         let beat = node.volatile.last_heartbeat.as_ref().filter(|_| !loops);
-        let copies =
-            beat.is_some_and(|(_, beat)| matches!(beat.catching_up, Some(CatchUp::State { .. })));
+        let copies = beat.is_some_and(|(_, beat)| {
+            matches!(beat.catching_up, Some(CatchUpProgress::State { .. }))
+        });
         let managed = state.fleet.managed_of(&node.record);
         let awaits_runtime = managed.is_some_and(|managed| {
             managed.start_refusal().is_some()

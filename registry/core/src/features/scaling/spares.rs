@@ -16,7 +16,7 @@ use crate::{
         is_outgoing, members_after_swap,
         observed::{Candidate, CandidateStage, ObservedCluster, Seat, ValidatorCondition},
         outgoing_seats,
-        permits::Operation,
+        permits::AutomaticOperation,
         placement::ZoneOccupancy,
         propose, ready_member, vacancies,
     },
@@ -79,7 +79,7 @@ pub(crate) fn maintain(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Pl
     for spare in kept(view.desired, observed) {
         if let CandidateStage::NotReady(why) = &spare.stage {
             let (node, why) = (spare.label.clone(), why.clone());
-            plan.waiting
+            plan.wait_reasons
                 .push(PlanWaitReason::SpareNotReady { node, why });
         }
     }
@@ -111,7 +111,7 @@ fn replenish(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Plan) {
         .as_ref()
         .map_or(0, |hold| hold.excused_spare_count);
     let have = have + reserved + cordon::seats_to_move(observed);
-    if have >= wanted || !view.check_permit(Operation::AddSpare, plan) {
+    if have >= wanted || !view.check_permit(AutomaticOperation::AddSpare, plan) {
         return;
     }
     let missing = wanted - have;
@@ -119,16 +119,21 @@ fn replenish(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Plan) {
     let disk_room = limits.disk_room.unwrap_or(missing);
     if disk_room < missing {
         let missing = missing - disk_room;
-        plan.waiting.push(PlanWaitReason::SpareSpace { missing });
+        plan.wait_reasons.push(PlanWaitReason::SpareSpace {
+            spares_not_added: missing,
+        });
     } else if room < missing {
-        plan.waiting.push(PlanWaitReason::NodeLimit {
-            missing,
-            living: observed.living_node_count,
-            most: observed.rules.max_nodes,
+        plan.wait_reasons.push(PlanWaitReason::NodeLimit {
+            nodes_still_needed: missing,
+            live_nodes: observed.living_node_count,
+            max_nodes: observed.rules.max_validators,
         });
     }
     for have in (have..wanted).take(room.min(disk_room)) {
-        let why = SpawnReason::Spares { have, wanted };
+        let why = SpawnReason::Spares {
+            current_spares: have,
+            target_spares: wanted,
+        };
         plan.actions.push(PlanAction::Spawn { why });
     }
 }
@@ -151,11 +156,19 @@ fn rebalance(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Plan) {
         return;
     }
     if let Some((seat, newcomer)) = next_move(desired, observed, limits)
-        && view.check_permit(Operation::Rebalance, plan)
+        && view.check_permit(AutomaticOperation::Rebalance, plan)
     {
         let (node, by) = (seat.member.node_id.clone(), newcomer.node_id.clone());
         let members = members_after_swap(observed, seat, newcomer);
-        propose(observed, members, SeatChange::Moved { node, by }, plan);
+        propose(
+            observed,
+            members,
+            SeatChange::Moved {
+                node,
+                successor: by,
+            },
+            plan,
+        );
     }
 }
 
@@ -231,7 +244,7 @@ fn displaced_by<'a>(
             neighbours,
             seat.instance.is_some(),
             !seat.is_leader,
-            seat.number,
+            seat.node_number,
         )
     })
 }

@@ -26,7 +26,7 @@ use axolotl_common::{NodeId, registry_api::UpgradePhase};
 use self::{setting::Declared, types::SeenReleases, types::Upgrade};
 use crate::{
     Now,
-    types::{effect::TurnOutput, instance::ManagedRecord, stored::StoreWrite},
+    types::{effect::EffectCollector, instance::StoredManagedNode, stored::StoreWrite},
 };
 
 /// The last upgrade, and the clock of the node whose turn it is.
@@ -77,9 +77,9 @@ impl Upgrades {
     }
 
     /// Returns the release with which a managed node is started now; `None`: the one of the settings.
-    pub(crate) fn release_for(&self, record: &ManagedRecord) -> Option<String> {
+    pub(crate) fn release_for(&self, record: &StoredManagedNode) -> Option<String> {
         let Some(upgrade) = &self.upgrade else {
-            return record.release.clone();
+            return record.last_started_release.clone();
         };
         let has_turn = upgrade.turn.as_ref() == Some(&record.label);
         let is_revived = upgrade.phase.is_active() && upgrade.revived.contains(&record.label);
@@ -89,8 +89,8 @@ impl Upgrades {
         );
         let release = match has_turn || is_over || is_revived {
             true => upgrade.target(),
-            false if record.generation == 0 => upgrade.proven(),
-            false => record.release.as_deref(),
+            false if record.spawn_attempts == 0 => upgrade.proven(),
+            false => record.last_started_release.as_deref(),
         };
         release.map(str::to_owned)
     }
@@ -101,7 +101,7 @@ impl Upgrades {
         Some((clock.node.clone(), clock.began + upgrade.turn_timeout()))
     }
 
-    pub(crate) fn put(&mut self, upgrade: Upgrade, out: &mut TurnOutput) {
+    pub(crate) fn put(&mut self, upgrade: Upgrade, out: &mut EffectCollector) {
         out.persist(StoreWrite::Upgrade(Box::new(upgrade.clone())));
         self.upgrade = Some(upgrade);
     }

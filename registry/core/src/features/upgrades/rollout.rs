@@ -33,7 +33,7 @@ use crate::{
         state::KernelState,
     },
     mutant,
-    types::instance::EndCause,
+    types::instance::InstanceEndCause,
 };
 
 /// Time for which an upgraded node must vote before the next one has its turn: longer than a round that fails.
@@ -44,7 +44,7 @@ pub(crate) const VOTES_FOR: Duration = Duration::from_secs(3);
 pub(crate) fn runs_other_release(state: &KernelState, upgrade: &Upgrade) -> Vec<NodeId> {
     let managed = state.fleet.managed().values();
     let outdated = managed.filter(|managed| {
-        is_run(state, managed) && managed.record.release.as_deref() != upgrade.target()
+        is_run(state, managed) && managed.record.last_started_release.as_deref() != upgrade.target()
     });
     outdated.map(|m| m.record.label.clone()).collect()
 }
@@ -59,7 +59,7 @@ pub(crate) fn works_with_target(cluster: &Cluster, label: &NodeId) -> bool {
     let managed = cluster.kernel.fleet.managed().get(label);
     let runs = managed.is_some_and(|managed| {
         let target = cluster.upgrades.last().and_then(Upgrade::target);
-        managed.is_running() && managed.record.release.as_deref() == target
+        managed.is_running() && managed.record.last_started_release.as_deref() == target
     });
     cluster.kernel.nodes.node_run_by(label).is_some_and(|node| {
         let votes = node
@@ -131,7 +131,7 @@ pub(crate) fn awaits_quorum(cluster: &Cluster, label: &NodeId, now: Now) -> bool
         .fleet
         .managed()
         .get(label)
-        .is_some_and(|managed| managed.record.release.as_deref() == target)
+        .is_some_and(|managed| managed.record.last_started_release.as_deref() == target)
         && cluster
             .kernel
             .nodes
@@ -161,7 +161,7 @@ fn to_revive(cluster: &Cluster, upgrade: &Upgrade, now: Now) -> Vec<NodeId> {
         loops(managed, now)
             || managed
                 .last_end()
-                .is_some_and(|ended| matches!(ended.cause, EndCause::Crash(_)))
+                .is_some_and(|ended| matches!(ended.cause, InstanceEndCause::Crash(_)))
             || cluster
                 .kernel
                 .nodes
@@ -228,13 +228,12 @@ fn relapse(state: &KernelState, upgrade: &Upgrade, now: Now) -> Option<(NodeId, 
         .iter()
         .filter(|label| upgrade.phase.is_active() && state.instance_has_or_gets_seat(label));
     let mut failing = revived.filter_map(|label| {
-        let managed = state
-            .fleet
-            .managed()
-            .get(label)
-            .filter(|managed| managed.record.release.as_deref() == upgrade.target())?;
+        let managed =
+            state.fleet.managed().get(label).filter(|managed| {
+                managed.record.last_started_release.as_deref() == upgrade.target()
+            })?;
         let why = match managed.last_end().map(|ended| ended.cause.clone()) {
-            Some(EndCause::Crash(how))
+            Some(InstanceEndCause::Crash(how))
                 if loops(managed, now) || managed.backoff.is_refused_repeatedly() =>
             {
                 Setback::ReleaseCrashed { how }
@@ -260,7 +259,7 @@ fn relapse(state: &KernelState, upgrade: &Upgrade, now: Now) -> Option<(NodeId, 
 /// Whether the previous release has cost the quorum, so that a rollback would repair nothing.
 pub(crate) fn is_previous_failing(state: &KernelState, upgrade: &Upgrade, now: Now) -> bool {
     let failing = state.fleet.managed().values().filter(|managed| {
-        managed.record.release == upgrade.previous
+        managed.record.last_started_release == upgrade.previous
             && loops(managed, now)
             && state.instance_has_or_gets_seat(&managed.record.label)
     });
@@ -276,7 +275,7 @@ fn stage_of(state: &KernelState, upgrade: &Upgrade, clock: &Clock, now: Now) -> 
     let Some(managed) = managed.filter(|managed| is_run(state, managed)) else {
         return TurnStage::Gone;
     };
-    if managed.record.release.as_deref() != upgrade.target() {
+    if managed.record.last_started_release.as_deref() != upgrade.target() {
         return match managed.is_running() {
             true => TurnStage::Due,
             // The next start is one with the other release.
@@ -286,7 +285,7 @@ fn stage_of(state: &KernelState, upgrade: &Upgrade, clock: &Clock, now: Now) -> 
     // On the way back a crash is no verdict: the release has proven itself.
     let is_new = upgrade.phase != UpgradePhase::RollingBack;
     let ended = managed.last_end().filter(|_| is_new);
-    if let Some(EndCause::Crash(how)) = ended.map(|ended| &ended.cause) {
+    if let Some(InstanceEndCause::Crash(how)) = ended.map(|ended| &ended.cause) {
         let how = how.clone();
         return TurnStage::Failed(Setback::ReleaseCrashed { how });
     }
@@ -345,7 +344,7 @@ fn last_vote(state: &KernelState, key: &PublicKey) -> Option<Now> {
             .last_heartbeat
             .as_ref()?;
         let report = beat.votes.iter().find(|report| report.validator == *key)?;
-        Some(at.saturating_sub(Duration::from_millis(report.age_ms)))
+        Some(at.saturating_sub(Duration::from_millis(report.last_vote_age_ms)))
     });
     let mut arrived: Vec<Now> = arrived.collect();
     arrived.sort_unstable();
@@ -369,7 +368,7 @@ pub(crate) fn params_between(state: &KernelState, upgrade: &Upgrade) -> bool {
 pub(crate) fn converted(state: &KernelState, upgrade: &Upgrade) -> Option<(NodeId, u32)> {
     state.fleet.managed().values().find_map(|managed| {
         let record = &managed.record;
-        let is_upgraded = record.release.as_ref() == Some(&upgrade.release);
+        let is_upgraded = record.last_started_release.as_ref() == Some(&upgrade.release);
         let found = state
             .nodes
             .node_run_by(&record.label)?

@@ -12,7 +12,7 @@ use super::{steps::Upgrader, types::SeenReleases};
 use crate::{
     cluster::Cluster,
     types::{
-        call::CallError, effect::TurnOutput, plan::QuorumShortfall, refusal::CallRefusal,
+        call::CallError, effect::EffectCollector, plan::QuorumShortfall, refusal::CallRefusal,
         stored::StoreWrite,
     },
 };
@@ -57,14 +57,14 @@ impl Declared {
     }
 
     /// Notes that the current value is to start no upgrade any more.
-    pub(crate) fn settle(&mut self, out: &mut TurnOutput) {
+    pub(crate) fn settle(&mut self, out: &mut EffectCollector) {
         if let Some((seen, release)) = self.seen.as_ref().zip(self.current()) {
             let (baseline, settled) = (seen.baseline.clone(), release.to_owned());
             self.put(SeenReleases { baseline, settled }, out);
         }
     }
 
-    fn put(&mut self, seen: SeenReleases, out: &mut TurnOutput) {
+    fn put(&mut self, seen: SeenReleases, out: &mut EffectCollector) {
         self.obstacle = None;
         if self.seen.as_ref() != Some(&seen) {
             out.persist(StoreWrite::SeenReleases(seen.clone()));
@@ -110,8 +110,15 @@ fn start(upgrader: &mut Upgrader<'_>, release: String) -> Result<(), CallError> 
     // A request on a halted chain would imply --allow-stop, which only an operator may give.
     if let Some((n, quorum)) = sizes.filter(|(n, quorum)| n <= quorum) {
         let voting = n - 1;
-        let lack = QuorumShortfall::Restart { voting, n, quorum };
-        return Err(CallRefusal::UpgradeStopsChain { lack }.into());
+        let lack = QuorumShortfall::Restart {
+            voting_during_restart: voting,
+            validator_count: n,
+            quorum,
+        };
+        return Err(CallRefusal::UpgradeStopsChain {
+            quorum_shortfall: lack,
+        }
+        .into());
     }
     let last = upgrader.cluster.upgrades.last();
     // An operator may have paused it, or allowed it to stop the chain.
@@ -121,7 +128,7 @@ fn start(upgrader: &mut Upgrader<'_>, release: String) -> Result<(), CallError> 
     let request = UpgradeRequest {
         release: release.clone(),
         max_unavailable: 1,
-        allow_stop: false,
+        allow_chain_halt: false,
         node_timeout_s: DEFAULT_NODE_TIMEOUT_S,
     };
     let event = upgrader.begin(&request, release)?;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use axolotl_common::{
-    NodeId, Versions,
+    NodeId, SupportedVersions,
     registry_api::{UpgradePhase, UpgradeRequest},
 };
 
@@ -20,7 +20,7 @@ use crate::{
     types::{
         call::CallError,
         cluster_event::ClusterEvent,
-        effect::{Effect, TurnOutput},
+        effect::{Effect, EffectCollector},
         instance::RuntimeCommand,
         plan::QuorumShortfall,
         refusal::{CallRefusal, RequestFieldFault},
@@ -30,14 +30,14 @@ use crate::{
 /// Performs steps of an upgrade.
 pub(crate) struct Upgrader<'a> {
     pub(crate) cluster: &'a mut Cluster,
-    pub(crate) out: &'a mut TurnOutput,
+    pub(crate) out: &'a mut EffectCollector,
 }
 
 impl Upgrader<'_> {
     /// Stores the upgrade.
     pub(crate) fn put(&mut self, upgrade: Upgrade) {
         self.cluster.upgrades.put(upgrade, self.out);
-        let now = self.out.at.now;
+        let now = self.out.input_time.now;
         follow_turn(self.cluster, now);
         self.out.push(Effect::Replan);
     }
@@ -82,7 +82,7 @@ impl Upgrader<'_> {
 
     fn restart(&mut self, upgrade: Upgrade, node: NodeId) -> Option<RuntimeCommand> {
         let managed = self.cluster.kernel.fleet.managed().get(&node)?;
-        let is_other = managed.record.release.as_deref() != upgrade.target();
+        let is_other = managed.record.last_started_release.as_deref() != upgrade.target();
         let may_begin = upgrade.phase.is_active() && upgrade.turn.is_none();
         let has_turn = upgrade.turn.as_ref() == Some(&node);
         if !is_other || !(may_begin || has_turn) {
@@ -96,8 +96,8 @@ impl Upgrader<'_> {
             let node = node.clone();
             self.event(UpgradeEvent::UpgradeRestarts { node });
         }
-        follow_turn(self.cluster, self.out.at.now);
-        self.cluster.upgrades.note_stop(self.out.at.now);
+        follow_turn(self.cluster, self.out.input_time.now);
+        self.cluster.upgrades.note_stop(self.out.input_time.now);
         self.cluster
             .kernel
             .fleet
@@ -107,7 +107,9 @@ impl Upgrader<'_> {
 
     fn revive(&mut self, mut upgrade: Upgrade, node: NodeId) -> Option<RuntimeCommand> {
         let managed = self.cluster.kernel.fleet.managed().get(&node)?;
-        if !upgrade.phase.is_active() || managed.record.release.as_deref() == upgrade.target() {
+        if !upgrade.phase.is_active()
+            || managed.record.last_started_release.as_deref() == upgrade.target()
+        {
             return None;
         }
         if !upgrade.revived.contains(&node) {
@@ -143,7 +145,7 @@ impl Upgrader<'_> {
         });
         if is_back
             || barrier.is_some()
-            || rollout::is_previous_failing(&self.cluster.kernel, &upgrade, self.out.at.now)
+            || rollout::is_previous_failing(&self.cluster.kernel, &upgrade, self.out.input_time.now)
         {
             let (node, why) = barrier.unwrap_or((node, why));
             self.put(Upgrade {
@@ -201,11 +203,18 @@ impl Upgrader<'_> {
         let (n, quorum) = (chain.validators.len(), chain.validators.quorum());
         let is_halted = self.cluster.kernel.chain_progress.is_halted();
         let is_needed = n <= quorum;
-        let allow_stop = request.allow_stop || (is_needed && is_halted);
+        let allow_stop = request.allow_chain_halt || (is_needed && is_halted);
         if is_needed && !allow_stop {
             let voting = n - 1;
-            let lack = QuorumShortfall::Restart { voting, n, quorum };
-            return Err(CallRefusal::UpgradeStopsChain { lack }.into());
+            let lack = QuorumShortfall::Restart {
+                voting_during_restart: voting,
+                validator_count: n,
+                quorum,
+            };
+            return Err(CallRefusal::UpgradeStopsChain {
+                quorum_shortfall: lack,
+            }
+            .into());
         }
         let managed = self
             .cluster
@@ -234,7 +243,9 @@ impl Upgrader<'_> {
             .managed()
             .values()
             .filter(|m| m.should_run());
-        if open.is_none() && wanted.all(|m| m.record.release.as_ref() == Some(&release)) {
+        if open.is_none()
+            && wanted.all(|m| m.record.last_started_release.as_ref() == Some(&release))
+        {
             let release = request.release.clone();
             return Err(CallRefusal::RunsRelease { release }.into());
         }
@@ -252,10 +263,12 @@ impl Upgrader<'_> {
                     self.cluster.kernel.fleet.managed_of(&node.record)?;
                     Some(node.record.versions)
                 });
-                let versions: Vec<Versions> = versions.collect();
+                let versions: Vec<SupportedVersions> = versions.collect();
                 let formats = versions.iter().map(|versions| versions.data_format);
                 let forks = versions.iter().map(|versions| versions.fork);
-                let params = versions.iter().map(|versions| versions.params);
+                let params = versions
+                    .iter()
+                    .map(|versions| versions.newest_params_version);
                 Upgrade {
                     release,
                     name: request.release.clone(),
@@ -306,11 +319,20 @@ impl Upgrader<'_> {
             UpgradeChange::Abort => {
                 if let Some((node, found)) = rollout::converted(&self.cluster.kernel, &upgrade) {
                     let known = upgrade.data_format;
-                    return Err(CallRefusal::NoWayBack { node, found, known }.into());
+                    return Err(CallRefusal::NoWayBack {
+                        node,
+                        current_data_format: found,
+                        newest_rollback_data_format: known,
+                    }
+                    .into());
                 }
                 if let Some(fork) = rollout::fork_between(&self.cluster.kernel, &upgrade) {
                     let known = upgrade.fork;
-                    return Err(CallRefusal::ForkPreventsRollback { fork, known }.into());
+                    return Err(CallRefusal::ForkPreventsRollback {
+                        fork,
+                        previous_release_newest_fork: known,
+                    }
+                    .into());
                 }
                 if rollout::params_between(&self.cluster.kernel, &upgrade) {
                     return Err(CallRefusal::ParamsPreventRollback.into());
@@ -346,7 +368,12 @@ fn check(request: &UpgradeRequest) -> Result<(), CallRefusal> {
     }
     if release.len() > MAX_RELEASE_LEN || release.chars().any(char::is_control) {
         let max = MAX_RELEASE_LEN;
-        return invalid("release", RequestFieldFault::Characters { max });
+        return invalid(
+            "release",
+            RequestFieldFault::Characters {
+                max_characters: max,
+            },
+        );
     }
     if request.max_unavailable != 1 {
         let (min, max) = (1, 1);

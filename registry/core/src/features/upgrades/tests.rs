@@ -6,7 +6,7 @@ mod setting;
 
 use axolotl_common::{
     Height, NodeId,
-    registry_api::{Coded, ProposalState},
+    registry_api::{CodedNotice, GovernanceProposalState},
 };
 use proptest::prelude::*;
 
@@ -36,7 +36,10 @@ fn one_node_after_the_other_and_the_leader_last() {
     assert_eq!(network.restarts, expected);
     assert_eq!(network.least_voting, 3);
     let shown = network.status().upgrade.unwrap();
-    assert_eq!((shown.upgraded, shown.nodes, shown.node), (4, 4, None));
+    assert_eq!(
+        (shown.upgraded_count, shown.managed_node_count, shown.node),
+        (4, 4, None)
+    );
     // The next upgrade goes back to this one if it fails.
     network.restarts.clear();
     network.upgrade("crashes", false).unwrap();
@@ -84,7 +87,7 @@ fn no_node_goes_back_across_a_fork() {
     network.carry();
     assert_eq!(code(network.change(UpgradeChange::Abort)), "fork_between");
     assert_eq!(code(network.activate(200_000)), "fork_refused");
-    let next = network.status().forks.unwrap().next.unwrap();
+    let next = network.status().forks.unwrap().next_activation.unwrap();
     assert_eq!((next.fork, next.height), (NEXT_FORK, Height(100_000)));
     network.change(UpgradeChange::Resume).unwrap();
     network.run(LONG, |network| {
@@ -152,7 +155,7 @@ fn a_parameter_record_that_waits_holds_up_nothing_and_a_late_withdrawal_cancels(
     network.run(LONG, |network| {
         network.phase() == Some(UpgradePhase::Completed)
     });
-    assert_eq!(network.status().plan, []);
+    assert_eq!(network.status().planned_work, []);
 
     network.set_gas_limit(None, None).unwrap();
     network.carry_epoch(first);
@@ -227,7 +230,7 @@ fn an_operator_pauses_resumes_and_aborts() {
     }
     let shown = network.status().upgrade.unwrap();
     assert_eq!(
-        (shown.upgraded, shown.node),
+        (shown.upgraded_count, shown.node),
         (2, None),
         "the turn was ended"
     );
@@ -301,15 +304,18 @@ fn a_change_is_in_force_once_every_node_has_it() {
     });
     network.set_gas_limit(Some(30_000_000), None).unwrap();
     for (slow, state) in [
-        (Some(1), ProposalState::Approved),
-        (None, ProposalState::InForce),
+        (Some(1), GovernanceProposalState::Approved),
+        (None, GovernanceProposalState::InForce),
     ] {
         network.slow = slow;
         network.carry();
         network.pass();
         let status = network.status();
         assert_eq!(
-            (status.proposals[0].state, status.readiness.lagging),
+            (
+                status.proposals[0].state,
+                status.readiness.nodes_behind_on_epoch
+            ),
             (state, Vec::from_iter(slow.map(NodeId::numbered)))
         );
     }
@@ -338,7 +344,7 @@ fn a_full_disk_stays_the_cause_after_the_heartbeats_end() {
     );
     assert!(
         status.nodes[&NodeId::numbered(3)]
-            .detail
+            .state_explanation
             .as_ref()
             .unwrap()
             .contains("last report: 0 MB free")

@@ -15,9 +15,9 @@ use crate::{
     Now,
     features::scaling::spares,
     kernel::planner::{
-        PlanContext, PlannedRestart, has_failed,
+        PlanContext, PlannedInstanceRestart, has_failed,
         observed::{ObservedInstance, REPORT_RECHECK_INTERVAL, Seat},
-        permits::Operation,
+        permits::AutomaticOperation,
     },
     mutant,
     types::plan::{Plan, PlanAction, PlanWaitReason, QuorumShortfall},
@@ -84,11 +84,11 @@ pub(crate) enum TurnStage {
 
 impl Rollout {
     /// Returns the restart that the kernel's planner is to leave alone.
-    pub(crate) fn restart(&self) -> Option<PlannedRestart<'_>> {
+    pub(crate) fn restart(&self) -> Option<PlannedInstanceRestart<'_>> {
         let turn = self.turn.as_ref()?;
-        Some(PlannedRestart {
+        Some(PlannedInstanceRestart {
             instance: &turn.node,
-            has_failed: matches!(turn.stage, TurnStage::Failed(_)),
+            has_failed_since_restart: matches!(turn.stage, TurnStage::Failed(_)),
         })
     }
 }
@@ -122,7 +122,7 @@ pub(crate) fn roll_out(view: PlanContext<'_>, rollout: Option<&Rollout>, plan: &
         None if !rollout.phase.is_active() => return,
         None if rollout.awaits_blocks => {
             return plan
-                .waiting
+                .wait_reasons
                 .push(PlanWaitReason::Upgrade(Hold::UpgradeNeedsBlocks));
         }
         None => next(view, rollout),
@@ -133,7 +133,7 @@ pub(crate) fn roll_out(view: PlanContext<'_>, rollout: Option<&Rollout>, plan: &
     };
     match hold(view, rollout, place, plan) {
         Some(hold) => {
-            plan.waiting.push(PlanWaitReason::Upgrade(hold));
+            plan.wait_reasons.push(PlanWaitReason::Upgrade(hold));
             plan.replan_by(view.now + REPORT_RECHECK_INTERVAL);
         }
         None => {
@@ -181,7 +181,7 @@ fn next<'a>(view: PlanContext<'a>, rollout: &Rollout) -> Option<&'a ObservedInst
             is_syncing,
             cost(view, place),
             place.is_leader,
-            Reverse(place.number),
+            Reverse(place.node_number),
         )
     })
 }
@@ -215,7 +215,7 @@ fn hold(
         _ => true,
     };
     let is_busy = observed.pending_change.is_some()
-        || !view.permits.allows(Operation::Upgrade)
+        || !view.permits.allows(AutomaticOperation::Upgrade)
         || spares::is_syncing(view, &place.label)
         || plan.actions.iter().any(changes);
     if is_busy && !mutant!(UpgradeBesideChange) {
@@ -250,7 +250,11 @@ fn hold(
     let stops = voting < quorum && !rollout.allow_stop;
     stops.then_some(Hold::UpgradeStopsChain {
         node,
-        lack: QuorumShortfall::Restart { voting, n, quorum },
+        lack: QuorumShortfall::Restart {
+            voting_during_restart: voting,
+            validator_count: n,
+            quorum,
+        },
     })
 }
 
@@ -291,7 +295,7 @@ fn hurried(view: PlanContext<'_>, turn: &Turn) -> Option<NodeId> {
 
 fn wait(view: PlanContext<'_>, turn: &Turn, plan: &mut Plan) {
     let node = turn.node.clone();
-    plan.waiting
+    plan.wait_reasons
         .push(PlanWaitReason::Upgrade(Hold::UpgradeTurn { node }));
     if view.now < turn.until {
         plan.replan_by(turn.until);

@@ -30,7 +30,10 @@ impl<'a> Cluster<'a> {
         cluster
     }
 
-    pub(crate) fn input<T>(&mut self, input: impl FnOnce(&mut Core, Moment) -> Outcome<T>) -> T {
+    pub(crate) fn input<T>(
+        &mut self,
+        input: impl FnOnce(&mut Core, Moment) -> InputOutcome<T>,
+    ) -> T {
         let events = &mut self.events;
         let logged = |core: &mut Core, at| {
             let outcome = input(core, at);
@@ -59,8 +62,14 @@ impl<'a> Cluster<'a> {
             let beat = serde_json::from_value(beat).unwrap();
             let (key, counter) = (key(i).public(), self.life.at.wall_ms);
             let answer = self.input(|core, at| {
-                core.nodes()
-                    .heartbeat(at, VerifiedCaller { key, counter }, beat)
+                core.nodes().heartbeat(
+                    at,
+                    VerifiedCaller {
+                        key,
+                        request_counter: counter,
+                    },
+                    beat,
+                )
             });
             answer.unwrap();
         }
@@ -76,15 +85,25 @@ impl<'a> Cluster<'a> {
     }
 
     pub(crate) fn crash_the_last(&mut self) {
-        let Instance { node, token, .. } = self.machine[3].instance.clone();
+        let Instance {
+            node,
+            runtime_handle: token,
+            ..
+        } = self.machine[3].instance.clone();
         let exit = InstanceExit::Crash(CrashCause::ExitStatusUnknown);
         self.input(|core, at| {
-            core.runtime()
-                .instance_changed(at, RuntimeChange::Ended { node, token, exit })
+            core.runtime().instance_changed(
+                at,
+                RuntimeChange::Ended {
+                    node,
+                    runtime_handle: token,
+                    exit,
+                },
+            )
         });
         let instance = Instance {
-            generation: 2,
-            token: "restarted".to_owned(),
+            spawn_attempt: 2,
+            runtime_handle: "restarted".to_owned(),
             ..self.machine[3].instance.clone()
         };
         self.input(|core, at| {

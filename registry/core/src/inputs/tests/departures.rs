@@ -66,7 +66,7 @@ fn a_removed_validator_is_shown_while_it_has_its_seat() {
     site.register(4, 4, 4, 2).unwrap();
     let is_leaving = |site: &mut Site<'_>| {
         site.status()
-            .plan
+            .planned_work
             .iter()
             .any(|step| step.code == "departure")
     };
@@ -99,7 +99,7 @@ fn a_drained_node_is_stopped_and_returns_with_its_next_start() {
             .any(|order| matches!(order, Directive::Stop { .. }))
     );
     site.pass(10);
-    assert_eq!(site.status().spares.ready, 1);
+    assert_eq!(site.status().spares.ready_count, 1);
 }
 
 #[test]
@@ -146,7 +146,7 @@ fn store_copies(site: &mut Site<'_>, model: u8, count: usize) {
                 let mut seed = [0; 32];
                 seed[..8].copy_from_slice(&number.to_be_bytes());
                 let mut record = model.clone();
-                (record.label, record.number) = (NodeId::numbered(number), number);
+                (record.label, record.node_number) = (NodeId::numbered(number), number);
                 record.public_key = axolotl_common::KeyPair::from_seed(&seed).public();
                 state.nodes.put(record, out);
             }
@@ -200,7 +200,7 @@ fn a_removed_node_does_not_return_by_draining_itself() {
     remove(&mut site, 6);
     let signed = VerifiedCaller {
         key: key(6).public(),
-        counter: u64::MAX,
+        request_counter: u64::MAX,
     };
     site.input(|core, at| core.nodes().leave(at, signed, &label(6)))
         .unwrap();
@@ -220,7 +220,7 @@ fn an_approved_key_can_register_when_records_of_removed_nodes_fill_the_registry(
     );
     assert!(finds_place(&mut site, 7, 1));
     assert!(!finds_place(&mut site, 8, 1));
-    let approved = &mut site.core().cluster.kernel.rules.approved_keys;
+    let approved = &mut site.core().cluster.kernel.rules.approved_validator_keys;
     approved.insert(key(8).public());
     assert!(finds_place(&mut site, 8, 1));
 }

@@ -21,7 +21,7 @@ fn disk() -> Disk {
 #[test]
 fn without_the_lease_nothing_is_started_or_signed() {
     let mut settings = settings();
-    settings.rules.takes_lease = true;
+    settings.rules.uses_leadership_lease = true;
     let (mut disk, mut machine) = (disk(), Vec::new());
     let mut life = Life::start_with(&mut disk, 1, settings).unwrap();
     life.reconcile(&mut machine).unwrap();
@@ -75,7 +75,7 @@ fn a_record_that_raises_the_quorum_is_signed_only_after_the_disruption_budget_is
         life.input(|core, at| core.reconciler().start_action(at, action))
             .unwrap();
         let chain = life.core.state().membership.chain().unwrap();
-        chain.pending.is_some()
+        chain.pending_epoch_record.is_some()
     };
     assert_eq!(apply(&mut life), 3);
     assert!(!propose(&mut life), "signed before the budget was raised");
@@ -89,7 +89,7 @@ fn a_record_that_raises_the_quorum_is_signed_only_after_the_disruption_budget_is
 #[test]
 fn a_change_planned_under_the_lease_is_not_signed_after_the_lease_expires() {
     let mut settings = settings();
-    settings.rules.takes_lease = true;
+    settings.rules.uses_leadership_lease = true;
     let mut disk = disk();
     let mut life = Life::start_with(&mut disk, 1, settings).unwrap();
     let hold = |life: &mut Life<'_>, until| {
@@ -114,7 +114,7 @@ fn a_change_planned_under_the_lease_is_not_signed_after_the_lease_expires() {
         life.input(|core, at| core.reconciler().start_action(at, action))
             .unwrap();
         let chain = life.core.state().membership.chain().unwrap();
-        chain.pending.is_some()
+        chain.pending_epoch_record.is_some()
     };
     hold(&mut life, Now::ZERO);
     assert!(!propose(&mut life), "signed without the lease");

@@ -1,7 +1,7 @@
 //! Old copies: validators that return after they were barred, and a site behind its archive.
 
 use axolotl_common::{
-    Approval, Decision, Epoch, Frontier, Height, OfflineKeys,
+    ApprovableDecision, Approval, Epoch, Frontier, Height, OfflineKeys,
     registry_api::{
         ArchiveEnd, ArchiveProgress, DisownRequest, FrontierRequest, FrontierResponse, Heartbeat,
     },
@@ -28,7 +28,7 @@ fn warning(site: &mut Site<'_>, code: &str) -> Option<Notice> {
 fn signed(node: u8, counter: u64) -> VerifiedCaller {
     VerifiedCaller {
         key: key(node).public(),
-        counter,
+        request_counter: counter,
     }
 }
 
@@ -61,7 +61,7 @@ fn bar(site: &mut Site<'_>, node: u8) {
 /// Sends a heartbeat in the name of node4; returns whether it is accepted.
 fn beat(site: &mut Site<'_>, signed: VerifiedCaller, epoch: u64) -> bool {
     let beat = json!({
-        "node_id": label(4), "incarnation": 1, "seq": signed.counter, "height": 1,
+        "node_id": label(4), "incarnation": 1, "seq": signed.request_counter, "height": 1,
         "epoch": epoch, "tx_pool_size": 0, "peers": 0, "voting": true,
     });
     let beat: Heartbeat = serde_json::from_value(beat).unwrap();
@@ -75,7 +75,7 @@ fn ask(site: &mut Site<'_>, signed: VerifiedCaller) -> Result<FrontierResponse, 
         epoch: Epoch(0),
         process: None,
     };
-    site.input(|core, at| Outcome {
+    site.input(|core, at| InputOutcome {
         effects: Vec::new(),
         answer: core.nodes().frontier(at.now, signed, request),
     })
@@ -147,7 +147,7 @@ fn archive_moves_on(site: &mut Site<'_>) {
         frontier: Some(Frontier::new(LATER, Height(9)).with_timeline(LATER)),
         validators: Vec::new(),
         frontier_certificate: None,
-        fork: None,
+        diverges_at_height: None,
     };
     let progress = ArchiveProgress {
         archive_end: Some(end),
@@ -180,14 +180,22 @@ fn a_restarted_registry_holds_validators_back_until_it_has_read_its_archive() {
     let mut rules = ClusterRules::for_validators(4);
     rules.backups.is_continuous = true;
     let mut site = Site::start(&mut disk, rules, &[1, 2, 3, 4]).restart_registry();
-    assert!(ask(&mut site, signed(1, FRESH)).unwrap().held);
+    assert!(
+        ask(&mut site, signed(1, FRESH))
+            .unwrap()
+            .must_keep_holding_votes
+    );
 
     let progress = ArchiveProgress {
         archive_end: Some(serde_json::from_value(json!({ "timeline": 0 })).unwrap()),
         ..ArchiveProgress::default()
     };
     site.input(|core, at| core.backups().report_archive_progress(at, progress));
-    assert!(!ask(&mut site, signed(1, FRESH)).unwrap().held);
+    assert!(
+        !ask(&mut site, signed(1, FRESH))
+            .unwrap()
+            .must_keep_holding_votes
+    );
 }
 
 /// Checks which approvals by the keys 101 to 103 disown [`LATER`], and which force a recovery.
@@ -198,11 +206,13 @@ fn approvals_name_their_purpose(settings: CoreSettings) {
     let chain = site.core().state().membership.chain().unwrap().clone();
     let reference = chain.document.chain();
 
-    let disown = |epoch, timeline| Decision::Disown {
-        epoch: Epoch(epoch),
-        timeline,
+    let disown = |epoch, timeline| ApprovableDecision::Disown {
+        epoch_in_force: Epoch(epoch),
+        disowned_timeline: timeline,
     };
-    let loss = Decision::DataLoss { epoch: Epoch(0) };
+    let loss = ApprovableDecision::DataLoss {
+        lost_epoch: Epoch(0),
+    };
     let table = [
         // Decision, signers, whether it disowns, whether it forces a recovery.
         (disown(0, Epoch(256)), 3, false, false),

@@ -60,14 +60,17 @@ impl<'a> Site<'a> {
         &mut self.life.core
     }
 
-    pub(crate) fn input<T>(&mut self, input: impl FnOnce(&mut Core, Moment) -> Outcome<T>) -> T {
+    pub(crate) fn input<T>(
+        &mut self,
+        input: impl FnOnce(&mut Core, Moment) -> InputOutcome<T>,
+    ) -> T {
         self.life.input(input).unwrap()
     }
 
     fn signed(&self, node: u8) -> VerifiedCaller {
         VerifiedCaller {
             key: key(node).public(),
-            counter: self.life.at.wall_ms,
+            request_counter: self.life.at.wall_ms,
         }
     }
 
@@ -82,7 +85,7 @@ impl<'a> Site<'a> {
         let request = json!({
             "node_id": label(as_node), "volume_id": VolumeId([node; 16]), "incarnation": incarnation,
             "process": ProcessId([self.life.at.now.as_secs() as u8; 16]), "addresses": [format!("/dns4/m{machine}/tcp/{node}")],
-            "http_url": "http://node:1", "rpc_url": "http://node:2", "versions": Versions::of_this_program(1),
+            "http_url": "http://node:1", "rpc_url": "http://node:2", "versions": SupportedVersions::of_this_program(1),
         });
         let (request, signed) = (serde_json::from_value(request).unwrap(), self.signed(node));
         let token = self.core().state().tokens.join_token().cloned();
@@ -110,7 +113,7 @@ impl<'a> Site<'a> {
         };
         let answer = ControlAnswer {
             node_id: label(node),
-            number: 1,
+            directive_number: 1,
             refusal: None,
             recovery: Some(Box::new(recovery)),
         };
@@ -129,7 +132,7 @@ impl<'a> Site<'a> {
                 let signed = self.signed(node);
                 let height = self.life.at.wall_ms / 5_000;
                 let mut beat = json!({
-                    "node_id": label(node), "incarnation": incarnation, "seq": signed.counter, "height": height, "epoch": self.epoch,
+                    "node_id": label(node), "incarnation": incarnation, "seq": signed.request_counter, "height": height, "epoch": self.epoch,
                     "tx_pool_size": 0, "peers": 3, "voting": true,
                 });
                 for (name, value) in self

@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     features::history::types::{KeptData, Release},
     kernel::observe::snapshot,
-    types::{instance::ManagedRecord, reason::RemovalReason},
+    types::{instance::StoredManagedNode, reason::RemovalReason},
 };
 
 /// Returns the store and the instances of a running chain.
@@ -45,9 +45,9 @@ fn instance(number: u64, generation: u64) -> ListedInstance {
     ListedInstance {
         instance: Instance {
             node: node(number),
-            generation,
+            spawn_attempt: generation,
             info: RuntimeInfo::Process { pid: 1 },
-            token: format!("{number}/{generation}"),
+            runtime_handle: format!("{number}/{generation}"),
             public_rpc_url: None,
             machine: None,
         },
@@ -83,9 +83,9 @@ fn kept(ordered: Option<KeptStep>, release: Release) -> KeptData {
 fn a_node_that_registers_during_its_removal_is_not_a_candidate_for_a_seat() {
     for (removing, candidates) in [(None, 1), (Some(RemovalReason::Surplus), 0)] {
         let (mut disk, mut machine) = formed();
-        let record = ManagedRecord {
+        let record = StoredManagedNode {
             removing,
-            ..ManagedRecord::new(5, InstanceOrigin::Registry)
+            ..StoredManagedNode::new(5, InstanceOrigin::Registry)
         };
         disk.stored.managed.insert(node(5), record);
         machine.push(instance(5, 1));
@@ -100,7 +100,7 @@ fn a_node_that_registers_during_its_removal_is_not_a_candidate_for_a_seat() {
 fn an_outdated_plan_removes_no_validator_even_if_a_duplicate_has_registered() {
     let (mut disk, machine) = formed();
     let mut duplicate = disk.stored.nodes[&node(2)].clone();
-    (duplicate.label, duplicate.number) = (node(5), 5);
+    (duplicate.label, duplicate.node_number) = (node(5), 5);
     duplicate.public_key = key(5).public();
     disk.stored.nodes.insert(node(5), duplicate);
     let mut life = successor(&mut disk, &machine);
@@ -127,14 +127,25 @@ fn a_stop_ordered_before_a_registry_restart_is_not_mistaken_for_a_manual_stop() 
     list(&mut life, &machine[1..]);
     list(&mut life, &machine);
     for (found, is_wanted) in machine.iter().zip([true, false]) {
-        let Instance { node, token, .. } = found.instance.clone();
+        let Instance {
+            node,
+            runtime_handle: token,
+            ..
+        } = found.instance.clone();
         let (label, exit) = (node.clone(), InstanceExit::Clean);
-        let ended = RuntimeChange::Ended { node, token, exit };
+        let ended = RuntimeChange::Ended {
+            node,
+            runtime_handle: token,
+            exit,
+        };
         life.input(|core, at| core.runtime().instance_changed(at, ended))
             .unwrap();
         let managed = &life.core.state().fleet.managed()[&label];
         assert_eq!(managed.should_run(), is_wanted, "{label}");
-        assert_eq!(managed.record.stop_ordered, None, "it explains one exit");
+        assert_eq!(
+            managed.record.stop_ordered_instance_handle, None,
+            "it explains one exit"
+        );
     }
 }
 
@@ -152,27 +163,29 @@ fn an_instance_of_an_earlier_generation_is_stopped_and_never_recorded() {
     let Some(RuntimeCommand::Spawn(spec)) = begin(&mut life, PlanAction::Start(node(1))) else {
         panic!("node1 is not restarted");
     };
-    assert_eq!(spec.generation, 8);
+    assert_eq!(spec.spawn_attempt, 8);
 }
 
 #[test]
 fn a_removed_node_that_reappears_is_removed_again_without_changing_its_data_retention() {
     let (mut disk, mut machine) = formed();
     let data = kept(Some(KeptStep::DestroyKey), Release::Time);
-    disk.stored.retained_data.insert(node(5), data.clone());
-    disk.stored.highest_number = 5;
+    disk.stored
+        .removed_nodes_kept_data
+        .insert(node(5), data.clone());
+    disk.stored.highest_node_number = 5;
     machine.push(instance(5, 1));
     let mut life = successor(&mut disk, &machine);
     assert!(life.disk.stored.managed[&node(5)].removing.is_some());
     let expected = RuntimeCommand::Remove {
         node: node(5),
-        running: Some(instance(5, 1).instance),
+        instance_to_stop: Some(instance(5, 1).instance),
     };
     assert_eq!(begin(&mut life, remove(5)), Some(expected));
     life.input(|core, at| core.runtime().removed(at, &node(5), true))
         .unwrap();
     assert!(!disk.stored.managed.contains_key(&node(5)));
-    assert_eq!(disk.stored.retained_data[&node(5)], data);
+    assert_eq!(disk.stored.removed_nodes_kept_data[&node(5)], data);
 }
 
 #[test]
@@ -190,9 +203,11 @@ fn an_erase_order_survives_a_restart_and_only_the_process_that_gave_it_withdraws
     ];
     for (data, is_due, after_failure) in table {
         let (mut disk, machine) = formed();
-        disk.stored.retained_data.insert(node(5), data.clone());
+        disk.stored
+            .removed_nodes_kept_data
+            .insert(node(5), data.clone());
         let mut life = successor(&mut disk, &machine);
-        let ordered = |life: &Life<'_>| life.disk.stored.retained_data[&node(5)].ordered;
+        let ordered = |life: &Life<'_>| life.disk.stored.removed_nodes_kept_data[&node(5)].ordered;
         assert_eq!(begin(&mut life, erase()).is_some(), is_due, "{data:?}");
         assert_eq!(ordered(&life), is_due.then_some(KeptStep::Erase));
         life.input(|core, at| core.runtime().disposal_failed(at, &node(5)))

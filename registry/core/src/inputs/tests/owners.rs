@@ -1,17 +1,17 @@
 //! Calls about owned seats. No node reports here, so none counts as voting.
 
-use axolotl_common::owners::{Endorsement, Founder, OwnerFault, OwnerName, Revocation};
+use axolotl_common::owners::{Endorsement, FoundingOwner, OwnerFault, OwnerName, Revocation};
 use serde_json::json;
 
 use super::*;
-use crate::types::owner_refusal::OwnerRefusal;
+use crate::types::owner_refusal::OwnershipCallRefusal;
 
 fn name(owner: u8) -> OwnerName {
     format!("org{owner}").parse().unwrap()
 }
 
-fn founders() -> Vec<Founder> {
-    let founder = |owner| Founder {
+fn founders() -> Vec<FoundingOwner> {
+    let founder = |owner| FoundingOwner {
         name: name(owner),
         key: key(100 + owner).public(),
         validators: vec![key(owner).public()],
@@ -51,7 +51,7 @@ pub(crate) fn node(number: u8) -> Member {
     }
 }
 
-fn refusal<T>(answer: Option<Result<T, CallError>>) -> Option<OwnerRefusal> {
+fn refusal<T>(answer: Option<Result<T, CallError>>) -> Option<OwnershipCallRefusal> {
     match answer.unwrap() {
         Ok(_) => None,
         Err(CallError::Refused(CallRefusal::Owners { why })) => Some(why),
@@ -81,12 +81,12 @@ fn an_endorsement_needs_an_owners_signature_and_lasts_until_that_owner_revokes_i
         owner: key(102).public(),
         ..Endorsement::new(&chain, &node(5), &key(101))
     };
-    let taken = Some(OwnerRefusal::Taken { owner: name(2) });
+    let taken = Some(OwnershipCallRefusal::Taken { owner: name(2) });
     let steps = [
-        (endorse(5, 99), Some(OwnerRefusal::UnknownKey)),
+        (endorse(5, 99), Some(OwnershipCallRefusal::UnknownKey)),
         (
             EndorsementRequest::Endorse(forged),
-            Some(OwnerRefusal::Signature),
+            Some(OwnershipCallRefusal::Signature),
         ),
         (endorse(5, 102), None),
         (endorse(5, 102), None),
@@ -95,7 +95,7 @@ fn an_endorsement_needs_an_owners_signature_and_lasts_until_that_owner_revokes_i
         (revoke(5, 101), None),
         (endorse(6, 102), None),
         (revoke(6, 102), None),
-        (endorse(6, 102), Some(OwnerRefusal::Revoked)),
+        (endorse(6, 102), Some(OwnershipCallRefusal::Revoked)),
     ];
     for (place, (request, expected)) in steps.into_iter().enumerate() {
         let answer = life.input(|core, at| core.governance().endorse(at, request));
@@ -123,25 +123,25 @@ fn an_invalid_change_of_owners_is_refused_and_no_record_is_signed() {
     let table = [
         (
             OwnerChange::Init { owners: founders() },
-            OwnerRefusal::Owned,
+            OwnershipCallRefusal::Owned,
         ),
-        (OwnerChange::Withdraw, OwnerRefusal::Unchanged),
+        (OwnerChange::Withdraw, OwnershipCallRefusal::Unchanged),
         (
             OwnerChange::SetSeats {
                 name: name(1),
                 seats: 1,
             },
-            OwnerRefusal::Unchanged,
+            OwnershipCallRefusal::Unchanged,
         ),
         (
             OwnerChange::Remove { name: name(9) },
-            OwnerRefusal::NoSuchOwner { owner: name(9) },
+            OwnershipCallRefusal::NoSuchOwner { owner: name(9) },
         ),
         (add(1), OwnerFault::Shared { owner: name(1) }.into()),
         (
             add(5),
-            OwnerRefusal::Quorum {
-                voting: 0,
+            OwnershipCallRefusal::Quorum {
+                voting_new_validators: 0,
                 quorum: 4,
             },
         ),
@@ -152,9 +152,9 @@ fn an_invalid_change_of_owners_is_refused_and_no_record_is_signed() {
     }
     assert_eq!(
         refusal(life.input(|core, at| core.admin().scale(at, 5))),
-        Some(OwnerRefusal::Owned)
+        Some(OwnershipCallRefusal::Owned)
     );
-    assert!(disk.stored.records.is_empty());
+    assert!(disk.stored.epoch_records.is_empty());
 }
 
 #[test]
@@ -166,5 +166,10 @@ fn a_chain_gets_no_owners_while_its_validators_run_an_earlier_release() {
             .change_owners(at, OwnerChange::Init { owners: founders() })
     });
     let nodes = (1..=NODES).map(|number| node(number).node_id).collect();
-    assert_eq!(refusal(answer), Some(OwnerRefusal::Unsupported { nodes }));
+    assert_eq!(
+        refusal(answer),
+        Some(OwnershipCallRefusal::Unsupported {
+            validators_lacking_support: nodes
+        })
+    );
 }

@@ -18,7 +18,7 @@ use crate::{
 fn sent_first(life: &mut Life<'_>) -> Vec<SignedDirective> {
     let signed = VerifiedCaller {
         key: key(1).public(),
-        counter: life.at.wall_ms + 10,
+        request_counter: life.at.wall_ms + 10,
     };
     let stream = life.input(|core, at| core.nodes().open_control_stream(at, signed, 0));
     let stream = stream.unwrap().unwrap();
@@ -109,5 +109,5 @@ fn a_record_that_is_signed_too_late_is_void() {
         .unwrap();
     assert!(!names_a_record(&sent_first(&mut life)));
     assert_eq!(disk.stored.epoch.pending, None);
-    assert!(!disk.stored.records[&number].signature.is_missing());
+    assert!(!disk.stored.epoch_records[&number].signature.is_missing());
 }

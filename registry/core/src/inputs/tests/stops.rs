@@ -7,19 +7,38 @@ use super::{
 use crate::kernel::fleet::EXIT_TIMEOUT;
 
 fn signal(cluster: &mut Cluster<'_>, index: usize) {
-    let Instance { node, token, .. } = cluster.machine[index].instance.clone();
+    let Instance {
+        node,
+        runtime_handle: token,
+        ..
+    } = cluster.machine[index].instance.clone();
     cluster.input(|core, at| {
-        core.runtime()
-            .instance_changed(at, RuntimeChange::Signalled { node, token })
+        core.runtime().instance_changed(
+            at,
+            RuntimeChange::Signalled {
+                node,
+                runtime_handle: token,
+            },
+        )
     });
 }
 
 fn exit(cluster: &mut Cluster<'_>, index: usize) {
-    let Instance { node, token, .. } = cluster.machine[index].instance.clone();
+    let Instance {
+        node,
+        runtime_handle: token,
+        ..
+    } = cluster.machine[index].instance.clone();
     let exit = InstanceExit::Clean;
     cluster.input(|core, at| {
-        core.runtime()
-            .instance_changed(at, RuntimeChange::Ended { node, token, exit })
+        core.runtime().instance_changed(
+            at,
+            RuntimeChange::Ended {
+                node,
+                runtime_handle: token,
+                exit,
+            },
+        )
     });
 }
 

@@ -8,7 +8,7 @@ use crate::types::recovery_state::RecoveryIntent;
 
 fn position(last_write: Revision) -> StorePosition {
     StorePosition {
-        cluster: 7,
+        etcd_cluster_id: 7,
         created_ms: 100,
         last_write,
         has_chain: true,
@@ -16,8 +16,8 @@ fn position(last_write: Revision) -> StorePosition {
 }
 
 /// Returns a witness after reads, each with its second and the revision that it found.
-fn after(reads: &[(u64, Revision)]) -> Witness {
-    let mut witness = Witness::default();
+fn after(reads: &[(u64, Revision)]) -> StoreWitness {
+    let mut witness = StoreWitness::default();
     for (second, revision) in reads {
         let at = second * 1_000;
         witness.observe(position(*revision), at..at).unwrap();
@@ -27,10 +27,10 @@ fn after(reads: &[(u64, Revision)]) -> Witness {
 
 #[test]
 fn a_write_is_guarded_by_leader_key_and_last_write() {
-    let term = ReplicaTerm {
+    let term = ReplicaLeadershipPeriod {
         leader_key_revision: 3,
         lease_id: 77,
-        last_write: 9,
+        last_write_revision: 9,
     };
     let expected = [
         EtcdWriteGuard::LeaderKeyCreatedAt(3),
@@ -67,7 +67,7 @@ fn the_lease_is_not_trusted_after_a_slow_request_or_a_clock_that_jumps_back() {
         (0..1, 2..60_000),
         (60_000..60_001, 0..1),
     ] {
-        let mut witness = Witness::default();
+        let mut witness = StoreWitness::default();
         witness.observe(position(5), first.clone()).unwrap();
         witness.observe(position(9), second).unwrap();
         assert!(!witness.trusts_lease(), "{first:?}");
@@ -84,11 +84,17 @@ fn an_older_store_is_refused_and_changes_nothing() {
     let table = [
         (
             position(5),
-            StoreRollback::RevisionFell { seen: 6, found: 5 },
+            StoreRollback::RevisionFell {
+                previous_revision: 6,
+                current_revision: 5,
+            },
         ),
         (
-            other(|found| found.cluster = 8),
-            StoreRollback::OtherCluster { seen: 7, found: 8 },
+            other(|found| found.etcd_cluster_id = 8),
+            StoreRollback::OtherCluster {
+                previous_cluster_id: 7,
+                current_cluster_id: 8,
+            },
         ),
         (
             other(|found| found.created_ms = 99),
@@ -111,7 +117,7 @@ fn an_older_store_is_refused_and_changes_nothing() {
 fn a_moved_store_is_accepted_but_its_lease_is_not_trusted() {
     let mut witness = after(&[(0, 5), (1, 6)]);
     let moved = StorePosition {
-        cluster: 8,
+        etcd_cluster_id: 8,
         created_ms: 101,
         ..position(2)
     };
@@ -121,7 +127,7 @@ fn a_moved_store_is_accepted_but_its_lease_is_not_trusted() {
 
 #[test]
 fn a_replica_campaigns_without_delay_if_the_store_has_no_chain() {
-    let mut witness = Witness::default();
+    let mut witness = StoreWitness::default();
     let empty = StorePosition {
         has_chain: false,
         ..position(1)
@@ -133,23 +139,23 @@ fn a_replica_campaigns_without_delay_if_the_store_has_no_chain() {
 #[test]
 fn an_open_recovery_is_suspended_if_the_replica_does_not_trust_the_lease() {
     let start = RegistryStart {
-        counter: 1,
+        start_number: 1,
         id: StartId([1; 16]),
     };
-    let idle = BallotState::default();
+    let idle = RecoveryBallotState::default();
     let open = idle.with_intent(RecoveryIntent {
         ballot: idle.next_ballot(start),
         epoch: Epoch(0),
         has_ordered_seal: true,
         is_counting_unsealed: false,
         trusts_survivors: false,
-        forced: false,
+        accepts_block_loss: false,
         take_over: false,
     });
     let (new, watching) = (after(&[(0, 5)]), after(&[(0, 5), (1, 6)]));
     assert_eq!(watching.suspend_recovery(&open), None);
     assert_eq!(new.suspend_recovery(&idle), None);
-    let suspended = BallotState {
+    let suspended = RecoveryBallotState {
         provenance: StoreProvenance::Restored,
         ..open.clone()
     };
@@ -164,5 +170,5 @@ fn the_json_format_of_the_witness_is_unchanged() {
     let text = r#"{"highest":{"cluster":7,"created_ms":100,"last_write":6,"has_chain":true},"asked_ms":1000,"saw_write":true}"#;
     let witness = after(&[(0, 5), (1, 6)]);
     assert_eq!(serde_json::to_string(&witness).unwrap(), text);
-    assert_eq!(serde_json::from_str::<Witness>(text).unwrap(), witness);
+    assert_eq!(serde_json::from_str::<StoreWitness>(text).unwrap(), witness);
 }

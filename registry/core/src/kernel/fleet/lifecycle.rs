@@ -13,11 +13,11 @@
 //!
 //! | not running because | started again by |
 //! |---|---|
-//! | it is new, crashed, was refused by the runtime, or was stopped by the registry | [`StartResponsibility::Registry`] |
-//! | somebody stopped, removed or drained it | [`StartResponsibility::Operator`] |
-//! | its Compose container does not exist | [`StartResponsibility::CreatingTool`] |
+//! | it is new, crashed, was refused by the runtime, or was stopped by the registry | [`NodeStartResponsibility::Registry`] |
+//! | somebody stopped, removed or drained it | [`NodeStartResponsibility::Operator`] |
+//! | its Compose container does not exist | [`NodeStartResponsibility::CreatingTool`] |
 //! | it is `Blocked`, for example because its image cannot be pulled | the runtime itself |
-//! | it is being removed | [`StartResponsibility::Nobody`] |
+//! | it is being removed | [`NodeStartResponsibility::Nobody`] |
 
 use axolotl_common::{Zone, registry_api::Notice};
 
@@ -27,8 +27,8 @@ use crate::{
     kernel::nodes::liveness::ProcessStatus,
     types::{
         instance::{
-            CrashCause, EndCause, Instance, InstanceEnd, InstanceOrigin, ListedInstance,
-            ManagedRecord,
+            CrashCause, Instance, InstanceEnd, InstanceEndCause, InstanceOrigin, ListedInstance,
+            StoredManagedNode,
         },
         reason::NodeStateReason,
     },
@@ -47,14 +47,14 @@ enum InstancePhase {
         since: Now,
         fault: Notice,
     },
-    /// Somebody other than the registry is stopping the instance, which has run `since` then.
+    /// Somebody other than the registry is stopping the instance, which has run since that time.
     Signalled {
-        since: Now,
-        at: Now,
+        running_since: Now,
+        signalled_at: Now,
     },
-    /// The registry is stopping the instance, which has run `since` then.
+    /// The registry is stopping the instance, which has run since that time.
     Stopping {
-        since: Now,
+        running_since: Now,
     },
     Exited(InstanceEnd),
     /// Another tool creates the instance, and the runtime does not list it. Holds the last exit.
@@ -84,7 +84,7 @@ pub(super) enum InstanceTransition {
 
 /// Who starts a node that is not running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StartResponsibility {
+pub enum NodeStartResponsibility {
     /// The registry, after the back-off.
     Registry,
     /// An operator, by starting the node or the whole system.
@@ -100,7 +100,7 @@ pub enum StartResponsibility {
 #[derive(Clone, Debug)]
 pub struct ManagedNode {
     /// The part that is stored.
-    pub record: ManagedRecord,
+    pub record: StoredManagedNode,
     /// The recent crashes and refused starts.
     pub backoff: RestartBackoff,
     /// Whether the runtime has the node's data, as far as this process knows.
@@ -113,7 +113,7 @@ pub struct ManagedNode {
 }
 
 impl ManagedNode {
-    pub(super) fn new(record: ManagedRecord) -> Self {
+    pub(super) fn new(record: StoredManagedNode) -> Self {
         Self {
             is_stop_order_inherited: record.awaits_stop(),
             record,
@@ -136,9 +136,13 @@ impl ManagedNode {
                 phase @ (Blocked { .. } | Signalled { .. }),
                 InstanceTransition::ReportedRunning(_),
             ) => phase,
-            (Running { since } | Stopping { since }, InstanceTransition::ReportedRunning(_)) => {
+            (
                 Running { since }
-            }
+                | Stopping {
+                    running_since: since,
+                },
+                InstanceTransition::ReportedRunning(_),
+            ) => Running { since },
             (
                 _,
                 InstanceTransition::Spawned(since) | InstanceTransition::ReportedRunning(since),
@@ -151,13 +155,28 @@ impl ManagedNode {
             }
             (Blocked { .. }, InstanceTransition::Blocked(since, None)) => Running { since },
 
-            (Running { since } | Signalled { since, .. }, InstanceTransition::Signalled(at)) => {
-                Signalled { since, at }
-            }
             (
-                Running { since } | Blocked { since, .. } | Signalled { since, .. },
+                Running { since }
+                | Signalled {
+                    running_since: since,
+                    ..
+                },
+                InstanceTransition::Signalled(at),
+            ) => Signalled {
+                running_since: since,
+                signalled_at: at,
+            },
+            (
+                Running { since }
+                | Blocked { since, .. }
+                | Signalled {
+                    running_since: since,
+                    ..
+                },
                 InstanceTransition::StopRequested,
-            ) => Stopping { since },
+            ) => Stopping {
+                running_since: since,
+            },
             (_, InstanceTransition::Exited(end)) => Exited(end),
 
             // A retry moves the time of the exit forward, so that a validator again has the full
@@ -188,15 +207,15 @@ impl ManagedNode {
     }
 
     /// Returns who starts the node when it is not running.
-    pub fn start_responsibility(&self) -> StartResponsibility {
+    pub fn start_responsibility(&self) -> NodeStartResponsibility {
         if self.record.removing.is_some() {
-            StartResponsibility::Nobody
+            NodeStartResponsibility::Nobody
         } else if matches!(self.phase, InstancePhase::Absent(_)) {
-            StartResponsibility::CreatingTool
+            NodeStartResponsibility::CreatingTool
         } else if self.record.stopped.is_some() {
-            StartResponsibility::Operator
+            NodeStartResponsibility::Operator
         } else {
-            StartResponsibility::Registry
+            NodeStartResponsibility::Registry
         }
     }
 
@@ -205,14 +224,22 @@ impl ManagedNode {
         use InstancePhase::{Absent, Blocked, Exited, Pending, Running, Signalled, Stopping};
 
         match (&self.phase, self.record.stopped) {
-            (Running { since } | Signalled { since, .. } | Stopping { since }, _) => {
-                ProcessStatus::Running(*since)
-            }
+            (
+                Running { since }
+                | Signalled {
+                    running_since: since,
+                    ..
+                }
+                | Stopping {
+                    running_since: since,
+                },
+                _,
+            ) => ProcessStatus::Running(*since),
             (Blocked { fault, .. }, _) => ProcessStatus::Down(NodeStateReason::Exited {
                 how: CrashCause::StartFailed {
                     fault: fault.clone(),
                 },
-                crashes: 0,
+                consecutive_crashes: 0,
             }),
 
             // In the remaining phases no instance runs. A deliberate stop explains that best.
@@ -220,7 +247,9 @@ impl ManagedNode {
             (Pending, None) => ProcessStatus::Down(NodeStateReason::NotStartedYet),
             (Absent(None), None) => ProcessStatus::Down(NodeStateReason::NoContainer),
             (Exited(end) | Absent(Some(end)), None) => match &end.cause {
-                EndCause::ByRegistry => ProcessStatus::Stopped(NodeStateReason::StoppedByRegistry),
+                InstanceEndCause::ByRegistry => {
+                    ProcessStatus::Stopped(NodeStateReason::StoppedByRegistry)
+                }
                 how => ProcessStatus::Down(NodeStateReason::of_end(
                     how,
                     self.backoff.consecutive_crashes(),
@@ -231,7 +260,7 @@ impl ManagedNode {
 
     /// Returns whether the registry keeps the node running.
     pub fn should_run(&self) -> bool {
-        self.start_responsibility() == StartResponsibility::Registry
+        self.start_responsibility() == NodeStartResponsibility::Registry
     }
 
     /// Returns whether the instance runs, or the runtime is trying to run it.
@@ -254,7 +283,9 @@ impl ManagedNode {
     /// instance still runs.
     pub(super) fn signalled_at(&self) -> Option<Now> {
         match self.phase {
-            InstancePhase::Signalled { at, .. } => Some(at),
+            InstancePhase::Signalled {
+                signalled_at: at, ..
+            } => Some(at),
             _ => None,
         }
     }

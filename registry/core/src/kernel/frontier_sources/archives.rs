@@ -21,20 +21,20 @@ const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The archivers' last reports, and the operator's request to disown an archived timeline.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ArchiveReports {
+pub(crate) struct BackupArchiveReports {
     /// The last report about each archive, by the hash of its location. An archiver of release 0.5
     /// reports no location.
-    ends: BTreeMap<Option<Hash>, ArchiveEnd>,
+    ends_by_location_hash: BTreeMap<Option<Hash>, ArchiveEnd>,
     /// Whether this registry runs an archiver for a chain that already exists.
     expects_report: bool,
     /// The operator's last request to disown a timeline. It is kept while an archive still ends on
     /// that timeline.
-    disown_request: Option<(Epoch, DisownProgress)>,
+    timeline_disown_request: Option<(Epoch, TimelineDisownProgress)>,
 }
 
 /// The state of an operator's request to disown a timeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum DisownProgress {
+enum TimelineDisownProgress {
     /// The archivers are asked to mark the timeline as disowned.
     Requested,
     /// An archiver has seen the timeline grow, so another site still runs it. The request is not
@@ -42,7 +42,7 @@ enum DisownProgress {
     Refused,
 }
 
-impl ArchiveReports {
+impl BackupArchiveReports {
     /// Creates the state without any report. `expects_report` says whether this registry runs an
     /// archiver for a chain that already exists.
     pub(crate) fn new(expects_report: bool) -> Self {
@@ -54,7 +54,7 @@ impl ArchiveReports {
 
     /// Returns whether this registry runs an archiver, and no archiver has reported yet.
     pub(crate) fn lacks_first_report(&self) -> bool {
-        self.expects_report && self.ends.is_empty()
+        self.expects_report && self.ends_by_location_hash.is_empty()
     }
 
     /// Returns whether starting nodes should still wait for the archiver's first report.
@@ -64,42 +64,44 @@ impl ArchiveReports {
 
     /// Records where the archive at a location ends.
     pub(crate) fn report(&mut self, location_hash: Option<Hash>, end: ArchiveEnd) {
-        if self.ends.len() < MAX_ARCHIVES || self.ends.contains_key(&location_hash) {
-            self.ends.insert(location_hash, end);
+        if self.ends_by_location_hash.len() < MAX_ARCHIVES
+            || self.ends_by_location_hash.contains_key(&location_hash)
+        {
+            self.ends_by_location_hash.insert(location_hash, end);
         }
 
         // A request to disown a timeline is complete once no archive ends on that timeline.
-        self.disown_request = self
-            .disown_request
+        self.timeline_disown_request = self
+            .timeline_disown_request
             .filter(|(timeline, _)| self.any_ends_on(*timeline));
     }
 
     /// Records the operator's request to disown a timeline.
     pub(crate) fn disown(&mut self, timeline: Epoch) {
-        self.disown_request = Some((timeline, DisownProgress::Requested));
+        self.timeline_disown_request = Some((timeline, TimelineDisownProgress::Requested));
     }
 
     /// Refuses the request to disown a timeline, because an archiver has seen that timeline grow.
     pub(crate) fn refuse_disown(&mut self, timeline: Epoch) {
         if self.timeline_to_disown() == Some(timeline) {
-            self.disown_request = Some((timeline, DisownProgress::Refused));
+            self.timeline_disown_request = Some((timeline, TimelineDisownProgress::Refused));
         }
     }
 
     /// Returns the timeline that the archivers are to mark as disowned.
     pub(crate) fn timeline_to_disown(&self) -> Option<Epoch> {
-        let (timeline, progress) = self.disown_request?;
-        (progress == DisownProgress::Requested).then_some(timeline)
+        let (timeline, progress) = self.timeline_disown_request?;
+        (progress == TimelineDisownProgress::Requested).then_some(timeline)
     }
 
     /// Returns the timeline that was not disowned because it still grew.
     pub(crate) fn growing_timeline(&self) -> Option<Epoch> {
-        let (timeline, progress) = self.disown_request?;
-        (progress == DisownProgress::Refused).then_some(timeline)
+        let (timeline, progress) = self.timeline_disown_request?;
+        (progress == TimelineDisownProgress::Refused).then_some(timeline)
     }
 
     fn any_ends_on(&self, timeline: Epoch) -> bool {
-        self.ends
+        self.ends_by_location_hash
             .values()
             .filter_map(|end| end.frontier)
             .any(|frontier| frontier.timeline == Some(timeline))
@@ -107,14 +109,16 @@ impl ArchiveReports {
 
     /// Returns an archive that shows that the store's epoch has ended.
     pub(crate) fn ahead_of(&self, chain: &TrackedChain) -> Option<&ArchiveEnd> {
-        self.ends.values().find(|end| {
+        self.ends_by_location_hash.values().find(|end| {
             has_passed(end, chain, chain.validators.epoch()) && !mutant!(LaterArchiveIgnored)
         })
     }
 
     /// Returns the height at which the nodes and an archive have different blocks.
     pub(crate) fn fork_height(&self) -> Option<Height> {
-        self.ends.values().find_map(|end| end.fork)
+        self.ends_by_location_hash
+            .values()
+            .find_map(|end| end.diverges_at_height)
     }
 
     /// Returns the archived certificates that the registry passes on to a validator without
@@ -126,7 +130,7 @@ impl ArchiveReports {
     ) -> impl Iterator<Item = &CommitCertificate> {
         // The store may be too old to know the validator, so the archive's validators count too.
         let ends = self
-            .ends
+            .ends_by_location_hash
             .values()
             .filter(|end| chain.has_named(key) || end.validators.contains(key));
 
@@ -136,7 +140,8 @@ impl ArchiveReports {
 
             let near_store_epoch = end.certificate.as_ref().filter(|certificate| {
                 let is_on_same_timeline = end.timeline == chain.timeline();
-                end.fork.is_some() || (is_of_later_epoch(certificate) && is_on_same_timeline)
+                end.diverges_at_height.is_some()
+                    || (is_of_later_epoch(certificate) && is_on_same_timeline)
             });
             let at_frontier = end
                 .frontier_certificate
@@ -168,6 +173,6 @@ pub(crate) fn has_passed(end: &ArchiveEnd, chain: &TrackedChain, epoch: Epoch) -
     // If the store has the record of the archive's epoch, and that epoch has decided no block yet,
     // the site's own change is under way. The old validators may still be needed to complete it.
     let is_own_change_under_way =
-        end.frontier_certificate.is_none() && chain.records.contains_key(&archived.epoch);
+        end.frontier_certificate.is_none() && chain.epoch_records.contains_key(&archived.epoch);
     is_archive_ahead && !is_own_change_under_way
 }

@@ -20,7 +20,7 @@ use crate::{
     kernel::membership::chain::TrackedChain,
     mutant,
     types::{
-        effect::TurnOutput,
+        effect::EffectCollector,
         stored::{EpochEnd, HighestCertificate, StoreWrite},
     },
 };
@@ -48,11 +48,11 @@ pub(crate) struct EpochCertificates {
     next_write_at: Now,
     epoch_ends: BTreeMap<Epoch, EpochEnd>,
     /// Ended epochs whose last certificate is unconfirmed, each with the nodes that have answered.
-    unconfirmed_ends: BTreeMap<Epoch, BTreeSet<PublicKey>>,
+    unconfirmed_epoch_ends: BTreeMap<Epoch, BTreeSet<PublicKey>>,
     /// Every ended epoch below this one has been examined for an unconfirmed end.
     examined_up_to: Epoch,
     /// Trusted nodes whose last heartbeat contradicts the chain.
-    contradictions: BTreeMap<PublicKey, HeadContradiction>,
+    head_contradictions: BTreeMap<PublicKey, HeadContradiction>,
 }
 
 impl EpochCertificates {
@@ -65,16 +65,16 @@ impl EpochCertificates {
             is_highest_stored: true,
             next_write_at: Now::ZERO,
             epoch_ends,
-            unconfirmed_ends: BTreeMap::new(),
+            unconfirmed_epoch_ends: BTreeMap::new(),
             examined_up_to: Epoch(0),
-            contradictions: BTreeMap::new(),
+            head_contradictions: BTreeMap::new(),
         }
     }
 
     /// Returns the highest certificate, unless an operator has given up its timeline.
     pub(crate) fn highest(&self, chain: &TrackedChain) -> Option<&CommitCertificate> {
         let highest = self.highest.as_ref()?;
-        (highest.timeline == chain.timeline()).then_some(&highest.certificate)
+        (highest.timeline_first_epoch == chain.timeline()).then_some(&highest.certificate)
     }
 
     /// Returns the highest known certificate of one epoch.
@@ -112,7 +112,7 @@ impl EpochCertificates {
 
     /// Returns the epochs whose last certificate a node in `node_epoch` should send, newest first.
     pub(crate) fn ends_to_request_from(&self, key: &PublicKey, node_epoch: Epoch) -> Vec<Epoch> {
-        self.unconfirmed_ends
+        self.unconfirmed_epoch_ends
             .range(..node_epoch)
             .rev()
             .take(FrontierProofs::MAX)
@@ -123,7 +123,7 @@ impl EpochCertificates {
 
     /// Returns how the head in a node's last heartbeat contradicts the chain, if it does.
     pub(crate) fn contradiction(&self, key: &PublicKey) -> Option<HeadContradiction> {
-        self.contradictions.get(key).copied()
+        self.head_contradictions.get(key).copied()
     }
 
     /// Handles the certificates in a trusted node's heartbeat: that of its head, and the epoch ends
@@ -134,7 +134,7 @@ impl EpochCertificates {
         key: PublicKey,
         head: Option<CommitCertificate>,
         ends: Vec<CommitCertificate>,
-        out: &mut TurnOutput,
+        out: &mut EffectCollector,
     ) {
         for end in ends.into_iter().take(FrontierProofs::MAX) {
             self.on_reported_end(chain, key, end, out);
@@ -144,8 +144,8 @@ impl EpochCertificates {
             .as_ref()
             .and_then(|head| self.find_contradiction(chain, head));
         match contradiction {
-            Some(contradiction) => self.contradictions.insert(key, contradiction),
-            None => self.contradictions.remove(&key),
+            Some(contradiction) => self.head_contradictions.insert(key, contradiction),
+            None => self.head_contradictions.remove(&key),
         };
 
         self.raise_highest(chain, head, out);
@@ -159,9 +159,9 @@ impl EpochCertificates {
             let is_end_confirmed = self
                 .epoch_ends
                 .get(&set.epoch())
-                .is_some_and(|end| end.is_last);
+                .is_some_and(|end| end.is_confirmed_last_block);
             if ended_by_block && !is_end_confirmed {
-                self.unconfirmed_ends.entry(set.epoch()).or_default();
+                self.unconfirmed_epoch_ends.entry(set.epoch()).or_default();
             }
         }
         self.examined_up_to = chain.validators.epoch();
@@ -173,13 +173,13 @@ impl EpochCertificates {
         &mut self,
         chain: &TrackedChain,
         certificate: Option<CommitCertificate>,
-        out: &mut TurnOutput,
+        out: &mut EffectCollector,
     ) {
         if let Some(certificate) = certificate
             && self.is_valid_and_higher(chain, &certificate)
         {
             let replaced = self.highest.replace(HighestCertificate {
-                timeline: chain.timeline(),
+                timeline_first_epoch: chain.timeline(),
                 certificate,
             });
             self.is_highest_stored = false;
@@ -192,7 +192,7 @@ impl EpochCertificates {
             {
                 let provisional_end = EpochEnd {
                     certificate,
-                    is_last: false,
+                    is_confirmed_last_block: false,
                 };
                 self.store_end(provisional_end, out);
             }
@@ -200,12 +200,12 @@ impl EpochCertificates {
 
         if let Some(highest) = &self.highest
             && !self.is_highest_stored
-            && out.at.now >= self.next_write_at
+            && out.input_time.now >= self.next_write_at
             && !mutant!(CertificateNotStored)
         {
             out.persist(StoreWrite::HighestCertificate(highest.clone()));
             self.is_highest_stored = true;
-            self.next_write_at = out.at.now + WRITE_INTERVAL;
+            self.next_write_at = out.input_time.now + WRITE_INTERVAL;
         }
     }
 
@@ -228,10 +228,10 @@ impl EpochCertificates {
         chain: &TrackedChain,
         key: PublicKey,
         reported: CommitCertificate,
-        out: &mut TurnOutput,
+        out: &mut EffectCollector,
     ) {
         let epoch = reported.epoch;
-        let Some(responders) = self.unconfirmed_ends.get_mut(&epoch) else {
+        let Some(responders) = self.unconfirmed_epoch_ends.get_mut(&epoch) else {
             return;
         };
         if !chain.is_certified(&reported) {
@@ -241,7 +241,7 @@ impl EpochCertificates {
         responders.insert(key);
         let is_last = responders.len() >= chain.min_credible_reports(chain.validators.len());
         if is_last {
-            self.unconfirmed_ends.remove(&epoch);
+            self.unconfirmed_epoch_ends.remove(&epoch);
         }
 
         let certificate = match self.highest_of_epoch(epoch) {
@@ -250,14 +250,14 @@ impl EpochCertificates {
         };
         let end = EpochEnd {
             certificate,
-            is_last,
+            is_confirmed_last_block: is_last,
         };
         if self.epoch_ends.get(&epoch) != Some(&end) {
             self.store_end(end, out);
         }
     }
 
-    fn store_end(&mut self, end: EpochEnd, out: &mut TurnOutput) {
+    fn store_end(&mut self, end: EpochEnd, out: &mut EffectCollector) {
         if !mutant!(EpochEndsNotStored) {
             out.persist(StoreWrite::EpochEnd(end.clone()));
         }
@@ -282,7 +282,7 @@ impl EpochCertificates {
         // Look for a later recovery that continued the chain from below the node's head. If data
         // loss was accepted for that recovery, the head was given up on purpose.
         let recovery_below_head = chain
-            .records
+            .epoch_records
             .range(epoch..)
             .map(|(_, signed)| &signed.record)
             .take_while(|record| record.number <= chain.validators.epoch())
@@ -295,7 +295,7 @@ impl EpochCertificates {
         let is_above_end_of_epoch = self
             .epoch_ends
             .get(&epoch)
-            .is_some_and(|end| end.is_last && head.height > end.certificate.height);
+            .is_some_and(|end| end.is_confirmed_last_block && head.height > end.certificate.height);
         let is_fork = recovery_below_head.is_some()
             || is_above_end_of_epoch
             || self

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use axolotl_common::{
     Epoch, NodeId, PublicKey,
-    registry_api::{Coded, NodeState},
+    registry_api::{CodedNotice, NodeState},
 };
 
 use super::misconduct;
@@ -21,7 +21,7 @@ use crate::{
     },
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, TurnOutput},
+        effect::{Effect, EffectCollector},
         node::{DepartureKind, NodeRecord},
         rights::SeatApproval,
     },
@@ -29,10 +29,10 @@ use crate::{
 
 /// What was last announced, so that only changes lead to events and effects.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct LastAnnouncement {
+pub(crate) struct LastAnnouncedState {
     node_states: BTreeMap<NodeId, NodeState>,
     /// Whether the runtime refused to start nodes.
-    cannot_heal: bool,
+    runtime_refuses_spawns: bool,
     /// When the core asked to be woken for its next turn.
     wake_at: Option<Now>,
     /// The number of nodes in each state.
@@ -40,16 +40,16 @@ pub(crate) struct LastAnnouncement {
 }
 
 /// Compares the state with what was last announced, and emits events for the differences.
-pub(crate) struct Announcer<'a> {
+pub(crate) struct StateChangeAnnouncer<'a> {
     pub(crate) state: &'a mut KernelState,
-    pub(crate) last_announced: &'a mut LastAnnouncement,
-    pub(crate) out: &'a mut TurnOutput,
+    pub(crate) last_announced: &'a mut LastAnnouncedState,
+    pub(crate) out: &'a mut EffectCollector,
 }
 
-impl Announcer<'_> {
+impl StateChangeAnnouncer<'_> {
     /// Emits the events, and returns the liveness verdicts on which they are based.
     pub(crate) fn announce(&mut self) -> LivenessVerdicts {
-        let verdicts = self.state.liveness_verdicts(self.out.at.now);
+        let verdicts = self.state.liveness_verdicts(self.out.input_time.now);
 
         self.announce_node_states(&verdicts);
         self.announce_missing_votes(&verdicts);
@@ -63,7 +63,7 @@ impl Announcer<'_> {
     pub(crate) fn schedule_wake_up(&mut self, verdicts: &LivenessVerdicts) {
         let wake_at = verdicts
             .values()
-            .filter_map(|verdict| verdict.deadline)
+            .filter_map(|verdict| verdict.reevaluate_at)
             .min();
         if self.last_announced.wake_at != wake_at {
             self.last_announced.wake_at = wake_at;
@@ -73,7 +73,7 @@ impl Announcer<'_> {
 
     /// Reports each node whose state has changed, and the number of nodes in each state.
     fn announce_node_states(&mut self, verdicts: &LivenessVerdicts) {
-        let now = self.out.at.now;
+        let now = self.out.input_time.now;
         self.last_announced
             .node_states
             .retain(|label, _| verdicts.contains_key(label));
@@ -131,7 +131,7 @@ impl Announcer<'_> {
 
     /// Reports the validators whose votes have stopped arriving, or are arriving again.
     fn announce_missing_votes(&mut self, verdicts: &LivenessVerdicts) {
-        let now = self.out.at.now;
+        let now = self.out.input_time.now;
         for change in misconduct::review_votes(self.state, now, verdicts) {
             let node = change.label;
             let event = match &change.silence {
@@ -155,7 +155,7 @@ impl Announcer<'_> {
         }
 
         // Remember the current head: a higher one will show that the epoch has finalised a block.
-        let head = self.state.head(self.out.at.now);
+        let head = self.state.head(self.out.input_time.now);
         self.state.membership.set_epoch_first_seen(epoch, head);
         self.remove_expelled();
     }
@@ -190,10 +190,10 @@ impl Announcer<'_> {
     /// Reports that the runtime has become unable to start nodes, or is able to again.
     fn announce_runtime_refusal(&mut self) {
         let fault = refusals::refusal_to_show(self.state);
-        if self.last_announced.cannot_heal == fault.is_some() {
+        if self.last_announced.runtime_refuses_spawns == fault.is_some() {
             return;
         }
-        self.last_announced.cannot_heal = fault.is_some();
+        self.last_announced.runtime_refuses_spawns = fault.is_some();
 
         let event = match fault {
             Some(fault) => ClusterEvent::CannotHeal {
@@ -206,7 +206,7 @@ impl Announcer<'_> {
 
     /// Records and reports a change of the consensus leader.
     fn announce_leader(&mut self) {
-        let leader = find_leader(self.state, self.out.at.now);
+        let leader = find_leader(self.state, self.out.input_time.now);
         if leader.as_ref() == self.state.conduct.leader() {
             return;
         }

@@ -11,9 +11,9 @@ use crate::{
     kernel::{membership::chain::TrackedChain, state::KernelState},
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, TurnOutput},
+        effect::{Effect, EffectCollector},
         endorsements::{EXTRA_ENDORSEMENTS, Endorsements},
-        owner_refusal::OwnerRefusal,
+        owner_refusal::OwnershipCallRefusal,
         refusal::CallRefusal,
         stored::StoreWrite,
     },
@@ -23,7 +23,7 @@ use crate::{
 pub(crate) fn submit(
     state: &mut KernelState,
     request: EndorsementRequest,
-    out: &mut TurnOutput,
+    out: &mut EffectCollector,
 ) -> Result<Notice, CallRefusal> {
     let chain = state.membership.chain().ok_or(CallRefusal::StillForming)?;
 
@@ -40,7 +40,9 @@ pub(crate) fn submit(
         forget_obsolete(chain, &mut updated);
 
         // Every change costs a write, so it counts against the rate limit of unregistered keys.
-        state.nodes.check_rate_of_unknown_key(out.at.now, false)?;
+        state
+            .nodes
+            .check_rate_of_unknown_key(out.input_time.now, false)?;
 
         out.persist(StoreWrite::Endorsements(updated.clone()));
         state.endorsements = updated;
@@ -55,15 +57,15 @@ pub(crate) fn submit(
 fn find_owner<'a>(
     chain: &'a TrackedChain,
     key: &PublicKey,
-) -> Result<(&'a Ownership, &'a Owner), OwnerRefusal> {
+) -> Result<(&'a Ownership, &'a Owner), OwnershipCallRefusal> {
     if chain.ownerships().next().is_none() {
-        return Err(OwnerRefusal::NoOwners);
+        return Err(OwnershipCallRefusal::NoOwners);
     }
 
     chain
         .ownerships()
         .find_map(|ownership| Some((ownership, ownership.owner_with_key(key)?)))
-        .ok_or(OwnerRefusal::UnknownKey)
+        .ok_or(OwnershipCallRefusal::UnknownKey)
 }
 
 /// Checks an endorsement, and adds it to `endorsements`.
@@ -72,14 +74,14 @@ fn endorse(
     chain: &TrackedChain,
     endorsements: &mut Endorsements,
     endorsement: Endorsement,
-) -> Result<ClusterEvent, OwnerRefusal> {
+) -> Result<ClusterEvent, OwnershipCallRefusal> {
     let (ownership, owner) = find_owner(chain, &endorsement.owner)?;
     if !endorsement.verify(&chain.document.chain()) {
-        return Err(OwnerRefusal::Signature);
+        return Err(OwnershipCallRefusal::Signature);
     }
     let node_key = endorsement.node;
     if endorsements.is_revoked(owner, &node_key) || chain.bars(&node_key) {
-        return Err(OwnerRefusal::Revoked);
+        return Err(OwnershipCallRefusal::Revoked);
     }
 
     // A node belongs to one owner only: that of its seat, or else the one that endorsed it earlier.
@@ -92,7 +94,7 @@ fn endorse(
     if let Some(current_owner) = seat_owner.or(earlier_endorser)
         && *current_owner != owner.name
     {
-        return Err(OwnerRefusal::Taken {
+        return Err(OwnershipCallRefusal::Taken {
             owner: current_owner.clone(),
         });
     }
@@ -111,9 +113,9 @@ fn endorse(
             .iter()
             .find(|key| state.nodes.by_key(key).is_none());
         let Some(unregistered_key) = unregistered_key else {
-            return Err(OwnerRefusal::TooMany {
+            return Err(OwnershipCallRefusal::TooMany {
                 owner: owner.name.clone(),
-                most: max_endorsements,
+                max_endorsed_nodes: max_endorsements,
             });
         };
         endorsements.endorsed.remove(unregistered_key);
@@ -131,16 +133,16 @@ fn revoke(
     chain: &TrackedChain,
     endorsements: &mut Endorsements,
     revocation: Revocation,
-) -> Result<ClusterEvent, OwnerRefusal> {
+) -> Result<ClusterEvent, OwnershipCallRefusal> {
     let (_, owner) = find_owner(chain, &revocation.owner)?;
     if !revocation.verify(&chain.document.chain()) {
-        return Err(OwnerRefusal::Signature);
+        return Err(OwnershipCallRefusal::Signature);
     }
 
     let node_key = revocation.node;
     if !endorsements.is_revoked(owner, &node_key) {
         let revocation_count =
-            owner.revoked.len() + endorsements.unrecorded_revocations(owner).count();
+            owner.node_revocations.len() + endorsements.unrecorded_revocations(owner).count();
         if revocation_count >= MAX_REVOKED {
             let owner = owner.name.clone();
             return Err(OwnerFault::TooManyRevoked { owner }.into());

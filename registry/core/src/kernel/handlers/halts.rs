@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use crate::{
     kernel::{progress::HeadReports, state::KernelState},
-    types::effect::TurnOutput,
+    types::effect::EffectCollector,
 };
 
 /// Checks whether the chain has halted or resumed, and logs an event if so.
-pub(crate) fn review(state: &mut KernelState, out: &mut TurnOutput) {
+pub(crate) fn review(state: &mut KernelState, out: &mut EffectCollector) {
     let Some(chain) = state.membership.chain() else {
         return;
     };
-    let now = out.at.now;
+    let now = out.input_time.now;
     let timings = state.rules.timings;
     let validators = &chain.validators;
 

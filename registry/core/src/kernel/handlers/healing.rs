@@ -20,20 +20,20 @@ use super::records::EpochRecordHandler;
 use crate::{
     MAX_REPORTED_PEERS, MAX_TEXT_LEN,
     kernel::{
-        membership::NewRecordSource,
+        membership::EpochRecordSource,
         observe::{fences, snapshot},
-        recovery::{ClusterView, Recovery, RecoveryStep, RecoveryWrite},
+        recovery::{Recovery, RecoveryClusterView, RecoveryStep, RecoveryWrite},
         settings::CoreSettings,
         state::KernelState,
     },
     types::{
         call::{CallError, VerifiedCaller},
         cluster_event::ClusterEvent,
-        effect::{Effect, TurnOutput},
+        effect::{Effect, EffectCollector},
         milestone::RecoveryMilestone,
         plan::{RecoveryProgress, SeatChange},
         refusal::{CallRefusal, RecoveryRefusal, RequestFieldFault},
-        stored::{StartRecord, StoreWrite},
+        stored::{StoreWrite, StoredRegistryStart},
     },
 };
 
@@ -59,7 +59,7 @@ pub(crate) struct RecoveryHandler<'a> {
     /// Whether the runtime responds. If not, the exits that it last reported prove nothing.
     pub(crate) is_runtime_responding: bool,
     pub(crate) settings: &'a CoreSettings,
-    pub(crate) out: &'a mut TurnOutput,
+    pub(crate) out: &'a mut EffectCollector,
 }
 
 impl RecoveryHandler<'_> {
@@ -75,9 +75,9 @@ impl RecoveryHandler<'_> {
     /// the genesis.
     fn with_cluster_view<R>(
         &mut self,
-        action: impl FnOnce(&mut Recovery, &ClusterView<'_>) -> R,
+        action: impl FnOnce(&mut Recovery, &RecoveryClusterView<'_>) -> R,
     ) -> Option<R> {
-        let now = self.out.at.now;
+        let now = self.out.input_time.now;
         let fence = fences::outdated_store(self.state, now).or_else(|| self.state.lease_fence(now));
         let mut view = snapshot::recovery_view(self.state, now, fence)?;
         view.exits_prove_quorum_loss &= self.is_runtime_responding;
@@ -86,7 +86,7 @@ impl RecoveryHandler<'_> {
 
     /// Advances the recovery until it has nothing more to write, and publishes its status.
     pub(crate) fn recover(&mut self) {
-        let now = self.out.at.now;
+        let now = self.out.input_time.now;
         for _ in 0..MAX_STEPS_PER_TURN {
             match self.with_cluster_view(|recovery, view| recovery.step(view, now)) {
                 Some(RecoveryStep::Write { change, milestone }) => {
@@ -156,7 +156,7 @@ impl RecoveryHandler<'_> {
             phase: status.phase,
             reason_code: status.summary.code.clone(),
             ballot: status.ballot.clone(),
-            survivors: status.survivors,
+            survivors: status.survivor_count,
         };
         if self.last_logged.as_ref() == Some(&progress) {
             return;
@@ -199,10 +199,14 @@ impl RecoveryHandler<'_> {
                 self.out.persist(StoreWrite::Statement(signed.clone()));
             }
             RecoveryWrite::ReportedRecord(signed) => {
-                membership.add_record((**signed).clone(), NewRecordSource::Reported, self.out);
+                membership.add_record((**signed).clone(), EpochRecordSource::Reported, self.out);
             }
             RecoveryWrite::RecordInAdoptedBlock(signed) => {
-                membership.add_record((**signed).clone(), NewRecordSource::AdoptedBlock, self.out);
+                membership.add_record(
+                    (**signed).clone(),
+                    EpochRecordSource::AdoptedBlock,
+                    self.out,
+                );
             }
             RecoveryWrite::SignRecord {
                 ballot,
@@ -214,10 +218,15 @@ impl RecoveryHandler<'_> {
                     .sign(&chain.bytes_to_sign(draft), (**draft).clone());
                 let signed = SignedRecord {
                     acknowledgements: acknowledgements.clone(),
-                    approvals: self.recovery.durable().ballot_state.approvals.clone(),
+                    approvals: self
+                        .recovery
+                        .durable()
+                        .ballot_state
+                        .data_loss_approvals
+                        .clone(),
                     ..signed_draft
                 };
-                membership.add_record(signed, NewRecordSource::Recovery(*ballot), self.out);
+                membership.add_record(signed, EpochRecordSource::Recovery(*ballot), self.out);
             }
             RecoveryWrite::RenumberEpoch { members } => {
                 self.records()
@@ -249,7 +258,7 @@ impl RecoveryHandler<'_> {
         mut answer: RecoveryAnswer,
         refusal: Option<Notice>,
     ) {
-        if let Some(successor) = answer.successor.take() {
+        if let Some(successor) = answer.successor_record.take() {
             self.records().on_successor_record(key, *successor);
         }
         let Some(chain) = self.state.membership.chain() else {
@@ -257,7 +266,7 @@ impl RecoveryHandler<'_> {
         };
 
         let epochs = chain.epochs();
-        let now = self.out.at.now;
+        let now = self.out.input_time.now;
         for fault in self.recovery.on_answer(&epochs, key, answer, refusal, now) {
             tracing::warn!(node = %label, code = fault.code(), "{label} sent an invalid response: {fault}");
         }
@@ -285,20 +294,24 @@ impl RecoveryHandler<'_> {
 
         // If the decision adds starts, the last of them is this process's new start. The others
         // belong to the registries that it takes over from, and are stored without a time.
-        if let Some(own_start) = decision.new_starts.last() {
-            let wall_ms = self.out.at.wall_ms;
-            let start_record = |start: &RegistryStart| StartRecord {
-                counter: start.counter,
+        if let Some(own_start) = decision.new_registry_starts.last() {
+            let wall_ms = self.out.input_time.wall_ms;
+            let start_record = |start: &RegistryStart| StoredRegistryStart {
+                counter: start.start_number,
                 id: start.id,
                 at_ms: if start == own_start { wall_ms } else { 0 },
             };
             self.out.persist(StoreWrite::TakeOver {
-                starts: decision.new_starts.iter().map(start_record).collect(),
+                new_registry_starts: decision
+                    .new_registry_starts
+                    .iter()
+                    .map(start_record)
+                    .collect(),
                 ballot_state: decision.ballots.clone(),
             });
 
-            let mut all_starts = self.recovery.durable().starts.clone();
-            all_starts.extend(&decision.new_starts);
+            let mut all_starts = self.recovery.durable().registry_starts.clone();
+            all_starts.extend(&decision.new_registry_starts);
             all_starts.sort_unstable();
             self.recovery.take_over_as(all_starts);
         } else {
@@ -322,24 +335,26 @@ impl RecoveryHandler<'_> {
         signed: Option<VerifiedCaller>,
         report: &ConsensusFailure,
     ) -> Result<Notice, CallError> {
-        let now = self.out.at.now;
+        let now = self.out.input_time.now;
         let invalid = |field, fault| CallRefusal::Invalid { field, fault };
 
         if let Some(signed) = signed {
             self.state
                 .nodes
-                .check_replay_and_rate(now, &signed.key, signed.counter)?;
+                .check_replay_and_rate(now, &signed.key, signed.request_counter)?;
             let Some(label) = &report.node_id else {
                 return Err(invalid("node_id", RequestFieldFault::Missing).into());
             };
             let node = self.state.nodes.check_label(&signed.key, label)?;
             if !self.state.is_trusted(&node.record) {
-                return Ok((&FailureReportAnswer::Ignored).into());
+                return Ok((&StallReportAnswer::Ignored).into());
             }
         }
 
         if report.reason.len() > MAX_TEXT_LEN {
-            let fault = RequestFieldFault::TooLong { max: MAX_TEXT_LEN };
+            let fault = RequestFieldFault::TooLong {
+                max_bytes: MAX_TEXT_LEN,
+            };
             return Err(invalid("reason", fault).into());
         }
         if report.peers.len() > MAX_REPORTED_PEERS {
@@ -351,28 +366,28 @@ impl RecoveryHandler<'_> {
 
         self.out.event(&ClusterEvent::NoBlocks {
             node: report.node_id.clone(),
-            height: report.height,
+            undecided_height: report.height,
             epoch: report.epoch,
             round: report.round,
             last_commit_age_ms: report.last_commit_age_ms,
-            peers: report.peers.len(),
+            reachable_peers: report.peers.len(),
             reason: report.reason.clone(),
         });
         self.out.push(Effect::Replan);
 
         let Some(chain) = self.state.membership.chain() else {
-            return Ok((&FailureReportAnswer::NoChain).into());
+            return Ok((&StallReportAnswer::NoChain).into());
         };
         let observed = snapshot::observe(self.state, now, None);
         let silent_seats = observed
             .seats
             .iter()
             .filter(|seat| !seat.condition.is_voting());
-        let answer = FailureReportAnswer::Probing {
-            voting: observed.voting_count(),
+        let answer = StallReportAnswer::Probing {
+            voting_validators: observed.voting_count(),
             validators: chain.validators.len(),
             quorum: chain.validators.quorum(),
-            missing: silent_seats
+            non_voting_validators: silent_seats
                 .map(|seat| seat.member.node_id.clone())
                 .collect(),
         };
@@ -390,7 +405,7 @@ impl RecoveryHandler<'_> {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum FailureReportAnswer {
+pub enum StallReportAnswer {
     /// Nothing, because there is no chain yet.
     NoChain,
     /// Nothing, because the reporting node has no seat and may not get one.
@@ -398,26 +413,28 @@ pub enum FailureReportAnswer {
     /// Every node is asked for a heartbeat.
     Probing {
         /// The number of validators that vote, according to the last heartbeats.
-        voting: usize,
+        #[serde(rename = "voting")]
+        voting_validators: usize,
         /// The number of all validators.
         validators: usize,
         /// The size of a quorum.
         quorum: usize,
         /// The validators that do not vote.
-        missing: Vec<NodeId>,
+        #[serde(rename = "missing")]
+        non_voting_validators: Vec<NodeId>,
     },
 }
 
-impl fmt::Display for FailureReportAnswer {
+impl fmt::Display for StallReportAnswer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoChain => f.write_str("noted; there is no chain yet"),
             Self::Ignored => f.write_str("ignored: only reports from approved nodes count"),
             Self::Probing {
-                voting,
+                voting_validators: voting,
                 validators,
                 quorum,
-                missing,
+                non_voting_validators: missing,
             } => {
                 write!(
                     f,

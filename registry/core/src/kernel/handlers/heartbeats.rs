@@ -8,7 +8,7 @@ use crate::{
     kernel::{
         nodes::{
             Node,
-            disk::{self, DiskContext},
+            disk::{self, DiskForecastContext},
         },
         observe::access,
         planner::observed::CAUGHT_UP_BLOCKS,
@@ -78,7 +78,11 @@ fn check_sizes(heartbeat: &Heartbeat) -> Result<(), CallRefusal> {
         }
         Ok(())
     };
-    check_length("reachable", heartbeat.reachable.len(), MAX_REPORTED_PEERS)?;
+    check_length(
+        "reachable",
+        heartbeat.reachable_peers.len(),
+        MAX_REPORTED_PEERS,
+    )?;
     check_length("votes", heartbeat.votes.len(), MAX_MEMBERS)?;
     check_length(
         "proposal_faults",
@@ -86,7 +90,7 @@ fn check_sizes(heartbeat: &Heartbeat) -> Result<(), CallRefusal> {
         MAX_MEMBERS,
     )?;
 
-    notices::check("unfit", heartbeat.unfit.as_ref())?;
+    notices::check("unfit", heartbeat.unfit_reason.as_ref())?;
     let proposal = heartbeat.proposal.as_ref();
     notices::check(
         "proposal",
@@ -98,18 +102,18 @@ fn check_sizes(heartbeat: &Heartbeat) -> Result<(), CallRefusal> {
 fn check_is_newest(node: &Node, heartbeat: &Heartbeat) -> Result<(), CallRefusal> {
     if heartbeat.incarnation != node.record.incarnation {
         return Err(CallRefusal::Incarnation {
-            got: heartbeat.incarnation,
-            known: node.record.incarnation,
+            received_incarnation: heartbeat.incarnation,
+            registered_incarnation: node.record.incarnation,
         });
     }
 
     if let Some(previous) = node.last_heartbeat()
-        && heartbeat.seq <= previous.seq
+        && heartbeat.sequence_number <= previous.sequence_number
     {
         return Err(CallRefusal::Replay {
-            what: "seq",
-            got: heartbeat.seq,
-            last: previous.seq,
+            counter_name: "seq",
+            received_counter: heartbeat.sequence_number,
+            last_accepted_counter: previous.sequence_number,
         });
     }
     Ok(())
@@ -122,7 +126,7 @@ fn disk_context(
     sender: &Node,
     heartbeat: &Heartbeat,
     now: Now,
-) -> DiskContext {
+) -> DiskForecastContext {
     let is_trusted_on_same_disk = |node: &&Node| {
         let Some((received_at, other)) = &node.volatile.last_heartbeat else {
             return false;
@@ -146,12 +150,15 @@ fn disk_context(
         .filter_map(|node| node.volatile.disk_trend.growth())
         .map(|growth| growth.data_bytes_per_day)
         .fold(0, u64::saturating_add);
-    let is_shared = state.rules.shares_disk && state.fleet.managed_of(&sender.record).is_some();
+    let is_shared =
+        state.rules.nodes_share_disk && state.fleet.managed_of(&sender.record).is_some();
 
-    DiskContext {
-        window: state.rules.disk_forecast_window,
+    DiskForecastContext {
+        forecast_window: state.rules.disk_forecast_window,
         data_limit_bytes: state.disk_limit(&sender.record),
-        is_fetching: nodes_on_disk.iter().any(|node| node.volatile.is_fetching),
+        has_bulk_fetching_node: nodes_on_disk
+            .iter()
+            .any(|node| node.volatile.is_bulk_fetching),
         neighbour_bytes_per_day: is_shared.then_some(neighbour_growth),
     }
 }

@@ -19,10 +19,10 @@ use crate::{
     },
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, TurnOutput},
+        effect::{Effect, EffectCollector},
         instance::{
-            Instance, InstanceExit, InstanceOrigin, ListedInstance, ManagedRecord, RuntimeChange,
-            RuntimeCommand, SpawnSpec,
+            Instance, InstanceExit, InstanceOrigin, ListedInstance, RuntimeChange, RuntimeCommand,
+            SpawnSpec, StoredManagedNode,
         },
         plan::SpawnReason,
         reason::{DeliberateStop, RemovalReason},
@@ -32,7 +32,7 @@ use crate::{
 /// Starts and stops instances, and records their exits.
 pub(crate) struct InstanceHandler<'a> {
     pub(crate) state: &'a mut KernelState,
-    pub(crate) out: &'a mut TurnOutput,
+    pub(crate) out: &'a mut EffectCollector,
 }
 
 impl InstanceHandler<'_> {
@@ -45,14 +45,14 @@ impl InstanceHandler<'_> {
             return;
         }
 
-        let records = (1..=state.rules.genesis_nodes as u64).map(|number| ManagedRecord {
-            leader: number == 1,
-            ..ManagedRecord::new(number, InstanceOrigin::Registry)
+        let records = (1..=state.rules.genesis_nodes as u64).map(|number| StoredManagedNode {
+            is_first_genesis_validator: number == 1,
+            ..StoredManagedNode::new(number, InstanceOrigin::Registry)
         });
         self.state.fleet.put(records.collect(), self.out);
     }
 
-    fn store_record(&mut self, record: ManagedRecord) {
+    fn store_record(&mut self, record: StoredManagedNode) {
         self.state.fleet.put(vec![record], self.out);
     }
 
@@ -64,18 +64,27 @@ impl InstanceHandler<'_> {
             RuntimeChange::Started(listed) => {
                 // The report of a start may arrive late, and must not cancel a stop in progress.
                 let is_stopping = fleet
-                    .managed_with_token(&listed.instance.node, &listed.instance.token)
+                    .managed_with_token(&listed.instance.node, &listed.instance.runtime_handle)
                     .is_some_and(ManagedNode::is_stopping);
                 if !is_stopping && !fleet.is_stale(&listed) {
                     self.on_running(listed, running_since);
                 }
             }
-            RuntimeChange::Signalled { node, token } => {
+            RuntimeChange::Signalled {
+                node,
+                runtime_handle: token,
+            } => {
                 if fleet.managed_with_token(&node, &token).is_some() {
-                    self.state.fleet.note_signalled(&node, self.out.at.now);
+                    self.state
+                        .fleet
+                        .note_signalled(&node, self.out.input_time.now);
                 }
             }
-            RuntimeChange::Ended { node, token, exit } => {
+            RuntimeChange::Ended {
+                node,
+                runtime_handle: token,
+                exit,
+            } => {
                 // Do not count the exit twice if a listing has already shown it.
                 let is_running = fleet
                     .managed_with_token(&node, &token)
@@ -84,10 +93,19 @@ impl InstanceHandler<'_> {
                     self.on_exit(&node, exit);
                 }
             }
-            RuntimeChange::Removed { node, token } => self.on_instance_deleted(&node, &token),
-            RuntimeChange::Blocked { node, token, fault } => {
+            RuntimeChange::Removed {
+                node,
+                runtime_handle: token,
+            } => self.on_instance_deleted(&node, &token),
+            RuntimeChange::Blocked {
+                node,
+                runtime_handle: token,
+                fault,
+            } => {
                 if fleet.managed_with_token(&node, &token).is_some() {
-                    self.state.fleet.note_blocked(&node, fault, self.out.at.now);
+                    self.state
+                        .fleet
+                        .note_blocked(&node, fault, self.out.input_time.now);
                 }
             }
             RuntimeChange::Relist => {}
@@ -108,12 +126,12 @@ impl InstanceHandler<'_> {
             return None;
         }
 
-        let record = ManagedRecord {
-            generation: managed.record.next_generation(),
-            release,
+        let record = StoredManagedNode {
+            spawn_attempts: managed.record.next_generation(),
+            last_started_release: release,
             ..managed.record.clone()
         };
-        if record.release != managed.record.release {
+        if record.last_started_release != managed.record.last_started_release {
             self.state.fleet.forget_crashes(label);
         }
 
@@ -123,21 +141,21 @@ impl InstanceHandler<'_> {
         let zones = if home_machine.is_some() {
             Vec::new()
         } else {
-            snapshot::zones_for_first_start(self.state, label, self.out.at.now)
+            snapshot::zones_for_first_start(self.state, label, self.out.input_time.now)
         };
         let cordon = self.state.feature_requests.cordon.as_ref();
 
         let spec = SpawnSpec {
             node: label.clone(),
-            number: record.number,
-            generation: record.generation,
-            leader: record.leader,
+            node_number: record.node_number,
+            spawn_attempt: record.spawn_attempts,
+            is_first_genesis_validator: record.is_first_genesis_validator,
             observer: record.observer,
-            archive: record.archive,
-            zones,
+            is_archive_node: record.is_archive_node,
+            preferred_zones: zones,
             home_machine,
-            reserved_zone: cordon.map(|cordon| cordon.zone.clone()),
-            release: record.release.clone(),
+            zone_under_maintenance: cordon.map(|cordon| cordon.zone.clone()),
+            program_path_or_image: record.last_started_release.clone(),
         };
         self.store_record(record);
         Some(RuntimeCommand::Spawn(spec))
@@ -153,16 +171,16 @@ impl InstanceHandler<'_> {
         // The replacement of an archive node may have to be an archive node too.
         let archive = match &need {
             SpawnReason::Failed { node, .. } | SpawnReason::Leaving { node } => {
-                let observed = snapshot::observe(self.state, self.out.at.now, None);
+                let observed = snapshot::observe(self.state, self.out.input_time.now, None);
                 archives::needs_archive_replacement(self.state, &observed, node)
             }
             _ => false,
         };
 
-        let record = ManagedRecord {
-            archive,
+        let record = StoredManagedNode {
+            is_archive_node: archive,
             observer: matches!(need, SpawnReason::Observers { .. }),
-            ..ManagedRecord::new(self.next_unused_number(), InstanceOrigin::Registry)
+            ..StoredManagedNode::new(self.next_unused_number(), InstanceOrigin::Registry)
         };
         let node = record.label.clone();
         self.store_record(record);
@@ -204,14 +222,14 @@ impl InstanceHandler<'_> {
             let node = self.state.nodes.node_run_by(label);
             let has_joined = node.is_some_and(|node| node.volatile.last_heartbeat.is_some());
             if running.is_some() && !has_joined {
-                self.state.fleet.note_join(false, self.out.at.now);
+                self.state.fleet.note_join(false, self.out.input_time.now);
             }
 
             self.out.event(&ClusterEvent::RemovalDecided {
                 node: label.clone(),
                 why: reason,
             });
-            self.store_record(ManagedRecord {
+            self.store_record(StoredManagedNode {
                 removing: Some(reason),
                 ..record
             });
@@ -219,7 +237,7 @@ impl InstanceHandler<'_> {
 
         Some(RuntimeCommand::Remove {
             node: label.clone(),
-            running,
+            instance_to_stop: running,
         })
     }
 
@@ -267,7 +285,7 @@ impl InstanceHandler<'_> {
         self.out.event(&ClusterEvent::TakenOut {
             node: record.label.clone(),
         });
-        self.store_record(ManagedRecord {
+        self.store_record(StoredManagedNode {
             stopped: Some(DeliberateStop::Drained),
             ..record.clone()
         });
@@ -288,7 +306,7 @@ impl InstanceHandler<'_> {
         if managed.is_running() {
             self.on_exit(label, InstanceExit::Clean);
         }
-        self.state.fleet.note_stop(self.out.at.now);
+        self.state.fleet.note_stop(self.out.input_time.now);
         self.state
             .fleet
             .store_deliberate_stop(label, DeliberateStop::Removed, self.out);
@@ -336,10 +354,10 @@ impl InstanceHandler<'_> {
             Some(number) if number <= MAX_NODE_NUMBER => number,
             _ => self.state.highest_node_number() + 1,
         };
-        self.store_record(ManagedRecord {
+        self.store_record(StoredManagedNode {
             label,
             instance: Some(instance.clone()),
-            ..ManagedRecord::new(number, InstanceOrigin::External)
+            ..StoredManagedNode::new(number, InstanceOrigin::External)
         });
     }
 
@@ -368,7 +386,7 @@ impl InstanceHandler<'_> {
             });
             self.state
                 .fleet
-                .note_start(self.out.at.now, are_others_stopped);
+                .note_start(self.out.input_time.now, are_others_stopped);
         }
     }
 }

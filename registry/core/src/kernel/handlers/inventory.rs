@@ -13,9 +13,9 @@ use crate::{
     kernel::{fleet::lifecycle::ManagedNode, observe::fences, state::KernelState},
     mutant,
     types::{
-        effect::TurnOutput,
+        effect::EffectCollector,
         instance::{
-            CrashCause, Instance, InstanceExit, InstanceOrigin, ListedInstance, ManagedRecord,
+            CrashCause, Instance, InstanceExit, InstanceOrigin, ListedInstance, StoredManagedNode,
         },
         reason::RemovalReason,
     },
@@ -23,7 +23,7 @@ use crate::{
 
 /// What this process remembers from one listing of the runtime to the next.
 #[derive(Clone, Debug)]
-pub(crate) struct ListingMemory {
+pub(crate) struct RuntimeListingMemory {
     /// Whether the runtime has listed its instances at least once.
     pub(crate) has_listed: bool,
     /// The highest node number that the store had assigned when this process started.
@@ -39,7 +39,7 @@ pub(crate) struct ListingMemory {
     pub(crate) makes_genesis_nodes: bool,
 }
 
-impl ListingMemory {
+impl RuntimeListingMemory {
     /// Returns the state before the first listing.
     pub(crate) fn new(state: &KernelState) -> Self {
         let managed = state.fleet.managed().keys();
@@ -62,13 +62,13 @@ impl ListingMemory {
 }
 
 /// Handles listings of the runtime.
-pub(crate) struct ListingHandler<'a> {
+pub(crate) struct RuntimeListingHandler<'a> {
     pub(crate) state: &'a mut KernelState,
-    pub(crate) memory: &'a mut ListingMemory,
-    pub(crate) out: &'a mut TurnOutput,
+    pub(crate) memory: &'a mut RuntimeListingMemory,
+    pub(crate) out: &'a mut EffectCollector,
 }
 
-impl ListingHandler<'_> {
+impl RuntimeListingHandler<'_> {
     fn instances(&mut self) -> InstanceHandler<'_> {
         InstanceHandler {
             state: self.state,
@@ -129,15 +129,19 @@ impl ListingHandler<'_> {
         &mut self,
         mut running: Vec<ListedInstance>,
     ) -> (BTreeSet<NodeId>, Vec<Instance>) {
-        let now = self.out.at.now;
+        let now = self.out.input_time.now;
 
         // Sort the instances on record first, so that they are the ones that keep running. A second
         // instance of a node can appear when a machine that was cut off comes back.
         running.sort_by_key(|listed| {
-            let Instance { node, token, .. } = &listed.instance;
+            let Instance {
+                node,
+                runtime_handle: token,
+                ..
+            } = &listed.instance;
             let managed = self.state.fleet.managed().get(node);
             let on_record = managed.and_then(|managed| managed.record.instance.as_ref());
-            on_record.is_none_or(|on_record| on_record.token != *token)
+            on_record.is_none_or(|on_record| on_record.runtime_handle != *token)
         });
 
         let mut running_labels = BTreeSet::new();
@@ -241,10 +245,10 @@ impl ListingHandler<'_> {
             && self.memory.nodes_known_at_start.remove(label)
         {
             tracing::warn!(node = %label, "{label} was removed and is running again; repeating the removal");
-            let record = ManagedRecord {
+            let record = StoredManagedNode {
                 removing: Some(RemovalReason::Surplus),
-                generation: listed.instance.generation,
-                ..ManagedRecord::new(number, InstanceOrigin::Registry)
+                spawn_attempts: listed.instance.spawn_attempt,
+                ..StoredManagedNode::new(number, InstanceOrigin::Registry)
             };
             self.state.fleet.put(vec![record], self.out);
         }
@@ -281,10 +285,10 @@ impl ListingHandler<'_> {
 
             if may_be_validator && !mutant!(DisksNotAdopted) {
                 tracing::info!(node = %label, "found the data of {label}; the registry now manages this node");
-                let record = ManagedRecord {
+                let record = StoredManagedNode {
                     instance: listed.map(|listed| listed.instance.clone()),
-                    generation: listed.map_or(1, |listed| listed.instance.generation),
-                    ..ManagedRecord::new(number, InstanceOrigin::Registry)
+                    spawn_attempts: listed.map_or(1, |listed| listed.instance.spawn_attempt),
+                    ..StoredManagedNode::new(number, InstanceOrigin::Registry)
                 };
                 state.fleet.put(vec![record], self.out);
             }
@@ -297,7 +301,7 @@ impl ListingHandler<'_> {
     /// Reserves the number. Starts to manage the node if it is a validator, and otherwise leaves it
     /// alone.
     fn observe_node_of_newer_store(&mut self, listed: ListedInstance, number: u64) {
-        let now = self.out.at.now;
+        let now = self.out.input_time.now;
         let instance = &listed.instance;
         self.state.fleet.reserve_number(number, self.out);
 
@@ -316,10 +320,10 @@ impl ListingHandler<'_> {
             return;
         }
 
-        let record = ManagedRecord {
+        let record = StoredManagedNode {
             instance: Some(instance.clone()),
-            generation: instance.generation,
-            ..ManagedRecord::new(number, InstanceOrigin::Registry)
+            spawn_attempts: instance.spawn_attempt,
+            ..StoredManagedNode::new(number, InstanceOrigin::Registry)
         };
         self.state.fleet.put(vec![record], self.out);
         self.instances().on_running(listed, now);

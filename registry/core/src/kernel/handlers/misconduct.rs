@@ -8,13 +8,13 @@
 //! malicious. Another node takes its seat at once, and the key never gets a seat again. A new data
 //! directory has a new key.
 
-use axolotl_common::{Evidence, NodeId, PublicKey, registry_api::NodeState};
+use axolotl_common::{EquivocationEvidence, NodeId, PublicKey, registry_api::NodeState};
 
 use crate::{
     MAX_NODES_KNOWN, Now,
     kernel::{
         membership::{
-            conduct::{LastSwap, SWAP_INTERVAL},
+            conduct::{LastUndeliveredVotesSwap, SWAP_INTERVAL},
             votes::{VoteReporter, VoteSilence, find_silent_members},
         },
         nodes::liveness::LivenessVerdicts,
@@ -22,8 +22,8 @@ use crate::{
     },
     mutant,
     types::{
-        effect::TurnOutput,
-        node::{Equivocation, LostVotesSwap},
+        effect::EffectCollector,
+        node::{Equivocation, UndeliveredVotesSwap},
         plan::SeatChange,
     },
 };
@@ -35,8 +35,8 @@ const MAX_EQUIVOCATIONS: usize = MAX_NODES_KNOWN;
 pub(crate) fn record_equivocations(
     state: &mut KernelState,
     reporter: &NodeId,
-    reported_evidence: Vec<Evidence>,
-    out: &mut TurnOutput,
+    reported_evidence: Vec<EquivocationEvidence>,
+    out: &mut EffectCollector,
 ) {
     let Some(chain) = state.membership.chain().map(|chain| chain.document.chain()) else {
         return;
@@ -72,7 +72,7 @@ pub(crate) fn record_equivocations(
 
 /// A validator whose votes have stopped arriving, or are arriving again.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SilenceChange {
+pub(crate) struct VoteSilenceChange {
     /// The label of the validator.
     pub label: NodeId,
     /// Set if the validator's votes have stopped arriving; `None` if they are arriving again.
@@ -87,7 +87,7 @@ pub(crate) fn review_votes(
     state: &mut KernelState,
     now: Now,
     verdicts: &LivenessVerdicts,
-) -> Vec<SilenceChange> {
+) -> Vec<VoteSilenceChange> {
     let Some(chain) = state.membership.chain() else {
         return Vec::new();
     };
@@ -120,7 +120,7 @@ pub(crate) fn review_votes(
                 is_leader: state.conduct.leader() == Some(&node.record.label),
                 head: heartbeat.height,
                 reported_at: *received_at,
-                votes: &heartbeat.votes,
+                last_received_votes: &heartbeat.votes,
             });
         }
     }
@@ -133,7 +133,7 @@ pub(crate) fn review_votes(
     for (key, silence) in &silences {
         let has_stopped_voting = !previous_silences.contains_key(key);
         if has_stopped_voting && let Some(label) = state.nodes.labels().get(key) {
-            changes.push(SilenceChange {
+            changes.push(VoteSilenceChange {
                 label: label.clone(),
                 silence: Some(silence.clone()),
             });
@@ -142,7 +142,7 @@ pub(crate) fn review_votes(
     for key in previous_silences.keys() {
         let votes_again = validators.contains(key) && is_alive(key) && !silences.contains_key(key);
         if votes_again && let Some(label) = state.nodes.labels().get(key) {
-            changes.push(SilenceChange {
+            changes.push(VoteSilenceChange {
                 label: label.clone(),
                 silence: None,
             });
@@ -155,8 +155,12 @@ pub(crate) fn review_votes(
 
 /// Records a *swap*, if `change` is one: the replacement of a validator that is alive, but whose
 /// votes do not arrive. Must be called before the change is signed.
-pub(crate) fn note_swap(state: &mut KernelState, change: &SeatChange, out: &mut TurnOutput) {
-    let SeatChange::Replaced { node, by } = change else {
+pub(crate) fn note_swap(state: &mut KernelState, change: &SeatChange, out: &mut EffectCollector) {
+    let SeatChange::Replaced {
+        node,
+        successor: by,
+    } = change
+    else {
         return;
     };
     let record_of = |label: &NodeId| Some(&state.nodes.all().get(label)?.record);
@@ -167,15 +171,15 @@ pub(crate) fn note_swap(state: &mut KernelState, change: &SeatChange, out: &mut 
         return;
     }
 
-    let swap = LostVotesSwap {
+    let swap = UndeliveredVotesSwap {
         replaced: replaced.public_key,
-        incarnation: replaced.incarnation,
+        replaced_node_incarnation: replaced.incarnation,
         successor: successor.public_key,
-        at_ms: out.at.wall_ms,
+        at_ms: out.input_time.wall_ms,
     };
-    let next_swap_allowed_at = out.at.now + SWAP_INTERVAL;
+    let next_swap_allowed_at = out.input_time.now + SWAP_INTERVAL;
     state.conduct.record_swap(
-        LastSwap {
+        LastUndeliveredVotesSwap {
             swap,
             next_swap_allowed_at,
         },

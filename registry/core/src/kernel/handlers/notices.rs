@@ -15,9 +15,9 @@ const MAX_DEPTH: usize = 8;
 /// Checks the size and the nesting of the notice in one field of a node's request.
 pub(crate) fn check(field: &'static str, notice: Option<&Notice>) -> Result<(), CallRefusal> {
     let fault = match notice {
-        Some(notice) if notice.size() > MAX_TEXT_LEN => {
-            RequestFieldFault::TooLong { max: MAX_TEXT_LEN }
-        }
+        Some(notice) if notice.size() > MAX_TEXT_LEN => RequestFieldFault::TooLong {
+            max_bytes: MAX_TEXT_LEN,
+        },
         Some(notice) if notice.depth() > MAX_DEPTH => RequestFieldFault::TooDeep { max: MAX_DEPTH },
         _ => return Ok(()),
     };

@@ -16,31 +16,31 @@ use axolotl_common::{
 use crate::{
     kernel::{
         membership::{
-            NewRecordSource,
+            EpochRecordSource,
             chain::TrackedChain,
-            proposals::{ProposalOutcome, TrackedProposal},
+            proposals::{GovernanceProposalOutcome, TrackedGovernanceProposal},
         },
         observe::{
-            roster::{self, RosterBuilder},
+            roster::{self, ProposedValidatorsBuilder},
             rule_changes, snapshot,
         },
         settings::CoreSettings,
         state::KernelState,
     },
     types::{
-        cluster_event::ClusterEvent, effect::TurnOutput, owner_refusal::OwnerRefusal,
+        cluster_event::ClusterEvent, effect::EffectCollector, owner_refusal::OwnershipCallRefusal,
         plan::SeatChange, refusal::CallRefusal,
     },
 };
 
 /// Signs proposals and their withdrawals.
-pub(crate) struct ProposalHandler<'a> {
+pub(crate) struct GovernanceProposalHandler<'a> {
     pub(crate) state: &'a mut KernelState,
     pub(crate) settings: &'a CoreSettings,
-    pub(crate) out: &'a mut TurnOutput,
+    pub(crate) out: &'a mut EffectCollector,
 }
 
-impl ProposalHandler<'_> {
+impl GovernanceProposalHandler<'_> {
     /// Returns the chain, unless it cannot take a proposal now: during a recovery, or while a
     /// record waits for its signature.
     fn chain_ready_for_proposal(&self) -> Result<&TrackedChain, CallRefusal> {
@@ -51,7 +51,7 @@ impl ProposalHandler<'_> {
             .ok_or(CallRefusal::StillForming)?;
 
         let has_pending_recovery_record = chain
-            .pending
+            .pending_epoch_record
             .as_ref()
             .is_some_and(|signed| signed.record.kind.takes_effect_between_blocks());
         let is_recovering =
@@ -78,7 +78,7 @@ impl ProposalHandler<'_> {
         }
 
         // An open record that is not alive is itself a withdrawal, of the proposal before it.
-        if newest.outcome == ProposalOutcome::Open {
+        if newest.outcome == GovernanceProposalOutcome::Open {
             return Some(proposals.next()?.change);
         }
         None
@@ -94,7 +94,7 @@ impl ProposalHandler<'_> {
         let epoch = signed.record.number;
         self.state
             .membership
-            .add_record(signed, NewRecordSource::Planner, self.out);
+            .add_record(signed, EpochRecordSource::Planner, self.out);
         epoch
     }
 
@@ -105,7 +105,7 @@ impl ProposalHandler<'_> {
     ) -> Result<ClusterEvent, CallRefusal> {
         let epoch = if matches!(change, OwnerChange::Withdraw) {
             if self.motion_to_withdraw().is_none() {
-                return Err(OwnerRefusal::Unchanged.into());
+                return Err(OwnershipCallRefusal::Unchanged.into());
             }
             let withdrawal = SeatChange::Params {
                 change: ParamsChange::Withdraw,
@@ -126,9 +126,9 @@ impl ProposalHandler<'_> {
     fn sign_owner_change(&mut self, change: &OwnerChange) -> Result<Epoch, CallRefusal> {
         let state = &*self.state;
         let chain = self.chain_ready_for_proposal()?;
-        let now = self.out.at.now;
+        let now = self.out.input_time.now;
         let observed = snapshot::observe(state, now, None);
-        let roster = RosterBuilder {
+        let roster = ProposedValidatorsBuilder {
             state,
             chain,
             observed: &observed,
@@ -148,7 +148,7 @@ impl ProposalHandler<'_> {
                 }
                 (members, first_ownership)
             }
-            (_, None) => return Err(OwnerRefusal::NoOwners.into()),
+            (_, None) => return Err(OwnershipCallRefusal::NoOwners.into()),
             (_, Some(current_ownership)) => {
                 let (shares, fault_model) = roster::requested_shares(current_ownership, change)?;
                 let motion = ProposedChange::Owners {
@@ -167,7 +167,7 @@ impl ProposalHandler<'_> {
             .sign_next(members, Some(Box::new(ownership)), head, self.settings)
             .ok_or(CallRefusal::ValidatorsChange)?;
         check_succession(&chain.document.chain(), &chain.validators, &signed.record)
-            .map_err(OwnerRefusal::from)?;
+            .map_err(OwnershipCallRefusal::from)?;
         Ok(self.store_as_pending(signed))
     }
 
@@ -199,10 +199,13 @@ impl ProposalHandler<'_> {
         // `administrators` where possible. An administrator that is set through the older field
         // could never be replaced, and could not replace an existing one.
         let do_validators_support_charter =
-            rule_changes::outdated_validators(self.state, chain, |versions| !versions.charter)
-                .is_empty();
+            rule_changes::outdated_validators(self.state, chain, |versions| {
+                !versions.supports_charter
+            })
+            .is_empty();
         if chain.is_governed()
-            && (do_validators_support_charter || self.state.params(chain).newest().permissions)
+            && (do_validators_support_charter
+                || self.state.params(chain).newest().requires_account_roles)
         {
             request.values.administrators = request.values.administrator_changes();
         }
@@ -214,7 +217,7 @@ impl ProposalHandler<'_> {
     /// no block carries yet.
     pub(crate) fn cancel_params(&mut self) -> Result<ClusterEvent, CallRefusal> {
         let chain = self.chain_ready_for_proposal()?;
-        let head = self.state.head(self.out.at.now);
+        let head = self.state.head(self.out.input_time.now);
         let schedule = self.state.params(chain).as_of(head);
 
         let has_proposed_params = matches!(
@@ -247,14 +250,14 @@ impl ProposalHandler<'_> {
             return Ok(epoch);
         }
 
-        let now = self.out.at.now;
+        let now = self.out.input_time.now;
         rule_changes::check(self.state, change, now)?;
         let chain = self.chain_ready_for_proposal()?;
 
         // The new record would void the newest proposal. Refuse if that proposal is open or about
         // to be reissued, unless the new motion is meant to replace it.
-        let is_open_or_awaits_reissue = |proposal: &TrackedProposal<'_>| {
-            proposal.outcome == ProposalOutcome::Open
+        let is_open_or_awaits_reissue = |proposal: &TrackedGovernanceProposal<'_>| {
+            proposal.outcome == GovernanceProposalOutcome::Open
                 || snapshot::observe(self.state, now, None)
                     .proposal_follow_up
                     .is_some()

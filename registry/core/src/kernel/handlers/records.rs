@@ -11,18 +11,18 @@ use axolotl_common::{
 use crate::{
     kernel::{
         membership::{
-            NewRecordSource,
+            EpochRecordSource,
             chain::TrackedChain,
             disruption::DisruptionBudget,
-            proposals::{ProposalOutcome, TrackedProposal},
+            proposals::{GovernanceProposalOutcome, TrackedGovernanceProposal},
         },
-        observe::{budget, fences, roster::RosterBuilder, snapshot},
+        observe::{budget, fences, roster::ProposedValidatorsBuilder, snapshot},
         settings::CoreSettings,
         state::KernelState,
     },
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, TurnOutput},
+        effect::{Effect, EffectCollector},
         plan::SeatChange,
     },
 };
@@ -32,12 +32,12 @@ use crate::{
 pub(crate) fn ensure_disruption_budget(
     state: &mut KernelState,
     members: &[Member],
-    out: &mut TurnOutput,
+    out: &mut EffectCollector,
 ) -> bool {
     let applied = match state.disruption.applied_budget().cloned() {
         Some(applied) => applied,
         // This deployment uses a budget, but none has been applied yet.
-        None if state.rules.takes_lease => DisruptionBudget::default(),
+        None if state.rules.uses_leadership_lease => DisruptionBudget::default(),
         None => return true,
     };
 
@@ -61,14 +61,14 @@ pub(crate) fn ensure_disruption_budget(
 pub(crate) struct EpochRecordHandler<'a> {
     pub(crate) state: &'a mut KernelState,
     pub(crate) settings: &'a CoreSettings,
-    pub(crate) out: &'a mut TurnOutput,
+    pub(crate) out: &'a mut EffectCollector,
 }
 
 impl EpochRecordHandler<'_> {
     /// Checks whether the pending record has come into force or become void, and whether the store
     /// lacks an epoch that validators report.
     pub(crate) fn follow_epochs(&mut self) {
-        let reports = fences::chain_reports(self.state, self.out.at.now);
+        let reports = fences::chain_reports(self.state, self.out.input_time.now);
         let has_pending_record_settled = self
             .state
             .membership
@@ -91,13 +91,15 @@ impl EpochRecordHandler<'_> {
 
         let incomplete_proposal = chain
             .proposals()
-            .filter(|proposal| proposal.outcome == ProposalOutcome::InForce)
+            .filter(|proposal| proposal.outcome == GovernanceProposalOutcome::InForce)
             .find(|proposal| {
                 let has_just_taken_force =
                     has_pending_record_settled && proposal.epoch() == chain.validators.epoch();
                 proposal.lacks_owner_approvals() || has_just_taken_force
             });
-        if let Some(ended_epoch) = incomplete_proposal.map(|proposal| proposal.old_set.epoch()) {
+        if let Some(ended_epoch) =
+            incomplete_proposal.map(|proposal| proposal.preceding_validator_set.epoch())
+        {
             self.request_successor(Some(ended_epoch));
         }
     }
@@ -129,7 +131,7 @@ impl EpochRecordHandler<'_> {
 
     /// Asks the validators for the next epoch's record, if they are ahead of the store.
     fn request_missing_epoch(&mut self) {
-        if fences::outdated_store(self.state, self.out.at.now).is_some() {
+        if fences::outdated_store(self.state, self.out.input_time.now).is_some() {
             self.request_successor(None);
         }
     }
@@ -137,7 +139,7 @@ impl EpochRecordHandler<'_> {
     /// Asks the validators for the record that ended `epoch`, which defaults to the store's epoch
     /// in force. Does nothing if they were asked a moment ago.
     fn request_successor(&mut self, epoch: Option<Epoch>) {
-        let now = self.out.at.now;
+        let now = self.out.input_time.now;
         let Some(validators) = self.state.membership.start_successor_poll(now) else {
             return;
         };
@@ -176,7 +178,7 @@ impl EpochRecordHandler<'_> {
     /// `members` is ignored if `change` repeats a proposal, or changes forks or parameters. For the
     /// latter see [`TrackedChain::sign_rules`].
     pub(crate) fn propose(&mut self, members: Vec<Member>, change: SeatChange) {
-        let now = self.out.at.now;
+        let now = self.out.input_time.now;
 
         // Check the lease again: it may have expired during earlier actions of the same plan.
         if !self.state.holds_lease(now) {
@@ -190,11 +192,14 @@ impl EpochRecordHandler<'_> {
         let signed = if let Some(kind) = change.rule_change_kind() {
             // The planner changes rules only to follow up on an earlier proposal. That must not
             // supersede a record that the operator has had signed since the plan was made.
-            if chain.pending.is_some() {
+            if chain.pending_epoch_record.is_some() {
                 return;
             }
             chain.sign_rules(kind, head, self.settings)
-        } else if let SeatChange::Reissued { voided } = change {
+        } else if let SeatChange::Reissued {
+            voided_epoch: voided,
+        } = change
+        {
             self.sign_reissued_proposal(chain, voided, head)
         } else {
             let ownership = self
@@ -218,7 +223,7 @@ impl EpochRecordHandler<'_> {
         let epoch = signed.record.number;
         self.state
             .membership
-            .add_record(signed, NewRecordSource::Planner, self.out);
+            .add_record(signed, EpochRecordSource::Planner, self.out);
         self.out
             .event(&ClusterEvent::EpochSigned { epoch, why: change });
     }
@@ -232,14 +237,14 @@ impl EpochRecordHandler<'_> {
         head: Height,
     ) -> Option<SignedRecord> {
         let state = &*self.state;
-        let observed = snapshot::observe(state, self.out.at.now, None);
+        let observed = snapshot::observe(state, self.out.input_time.now, None);
 
         // The operator may have withdrawn the proposal since the plan was made.
         let proposal = chain
             .proposal(voided)
-            .filter(TrackedProposal::may_take_effect)?;
+            .filter(TrackedGovernanceProposal::may_take_effect)?;
 
-        let roster = RosterBuilder {
+        let roster = ProposedValidatorsBuilder {
             state,
             chain,
             observed: &observed,

@@ -55,7 +55,7 @@ pub(crate) fn answer_frontier_request(
     let chain = state.membership.chain().ok_or(CallRefusal::UnknownKey)?;
 
     // Accept the validators of the archive's epoch too: the store may be too old to know them.
-    let archive_ahead_of_store = state.archives.ahead_of(chain);
+    let archive_ahead_of_store = state.backup_archive_reports.ahead_of(chain);
     let had_seat = chain.has_named(key)
         || archive_ahead_of_store.is_some_and(|end| end.validators.contains(key));
     if !had_seat || mutant!(RefusedShownNothing) {
@@ -87,8 +87,8 @@ pub(crate) fn answer_frontier_request(
     Ok(FrontierResponse {
         proofs: frontier::proofs_for(state, key, request.epoch),
         certificate: certificate.cloned().map(Box::new),
-        reads_archive: state.archives.awaits_first_report(now),
-        hold,
-        held: frontier::keeps_holding(state, request.epoch),
+        is_registry_reading_archive: state.backup_archive_reports.awaits_first_report(now),
+        order_not_to_vote: hold,
+        must_keep_holding_votes: frontier::keeps_holding(state, request.epoch),
     })
 }

@@ -26,10 +26,10 @@ use crate::{
     types::{
         call::{CallError, VerifiedCaller},
         cluster_event::ClusterEvent,
-        effect::{Effect, MetricEvent, Moment, TurnOutput},
+        effect::{Effect, EffectCollector, MetricEvent, Moment},
         node::NodeRecord,
         refusal::{CallRefusal, LabelOrigin, RequestFieldFault},
-        rights::TokenGrant,
+        rights::AdmissionTokenRights,
         stored::StoreWrite,
     },
 };
@@ -38,7 +38,7 @@ use crate::{
 pub(crate) struct Registrar<'a> {
     pub(crate) state: &'a mut KernelState,
     pub(crate) settings: &'a CoreSettings,
-    pub(crate) out: &'a mut TurnOutput,
+    pub(crate) out: &'a mut EffectCollector,
 }
 
 impl Registrar<'_> {
@@ -49,7 +49,7 @@ impl Registrar<'_> {
         token: Option<&TokenId>,
         request: &RegisterRequest,
     ) -> Result<RegisterResponse, CallError> {
-        let Moment { now, wall_ms } = self.out.at;
+        let Moment { now, wall_ms } = self.out.input_time;
 
         // Refuse a second process with this key before checking the request counter. Otherwise it
         // could advance the counter, and the first process's requests would look like replays.
@@ -61,7 +61,7 @@ impl Registrar<'_> {
 
         let caller = RegistrationCaller {
             key: signed.key,
-            counter: signed.counter,
+            request_counter: signed.request_counter,
             grant: token.and_then(|token| self.state.tokens.grant(token, &signed.key, wall_ms)),
             wall_ms,
         };
@@ -86,7 +86,7 @@ impl Registrar<'_> {
 
         self.pause_replacements_if_restarted(&registration.record);
         if let Some(token) = token
-            && caller.grant == Some(TokenGrant::Validate)
+            && caller.grant == Some(AdmissionTokenRights::Validate)
         {
             self.state.tokens.redeem(token, signed.key, self.out);
         }
@@ -99,7 +99,7 @@ impl Registrar<'_> {
 
         let AcceptedRegistration {
             record,
-            superseded,
+            superseded_node: superseded,
             label_origin,
             has_record_changed,
         } = registration;
@@ -135,11 +135,11 @@ impl Registrar<'_> {
         caller: &RegistrationCaller,
         request: &RegisterRequest,
     ) -> Result<(), CallRefusal> {
-        let now = self.out.at.now;
+        let now = self.out.input_time.now;
         let key = &caller.key;
 
         let Some(node) = self.state.nodes.by_key(key) else {
-            let is_expected = matches!(caller.grant, Some(TokenGrant::Instance(_)))
+            let is_expected = matches!(caller.grant, Some(AdmissionTokenRights::Instance(_)))
                 || self.state.membership.has_named(key)
                 || self.state.genesis_validator_keys.contains(key)
                 || self.state.endorsements.endorsed.contains_key(key);
@@ -152,7 +152,7 @@ impl Registrar<'_> {
         }
         self.state
             .nodes
-            .check_replay_and_rate(now, key, caller.counter)
+            .check_replay_and_rate(now, key, caller.request_counter)
     }
 
     /// Returns whether a store without a genesis may durably record a caller's report that a chain
@@ -160,9 +160,14 @@ impl Registrar<'_> {
     fn is_trusted_before_genesis(&self, caller: &RegistrationCaller) -> bool {
         let is_registered = self.state.nodes.by_key(&caller.key).is_some();
         match caller.grant {
-            Some(TokenGrant::Validate | TokenGrant::Instance(_)) => true,
-            Some(TokenGrant::Connect) => {
-                is_registered || self.state.rules.approved_keys.contains(&caller.key)
+            Some(AdmissionTokenRights::Validate | AdmissionTokenRights::Instance(_)) => true,
+            Some(AdmissionTokenRights::Connect) => {
+                is_registered
+                    || self
+                        .state
+                        .rules
+                        .approved_validator_keys
+                        .contains(&caller.key)
             }
             None => is_registered,
         }
@@ -179,7 +184,7 @@ impl Registrar<'_> {
         if was_stopped && self.state.membership.has_or_gets_seat(&record.public_key) {
             self.state
                 .fleet
-                .extend_grace_period(self.out.at.now, START_GRACE);
+                .extend_grace_period(self.out.input_time.now, START_GRACE);
         }
     }
 
@@ -191,7 +196,7 @@ impl Registrar<'_> {
         key: &PublicKey,
         request: &RegisterRequest,
     ) -> CallError {
-        let now = self.out.at.now;
+        let now = self.out.input_time.now;
         if !self.state.nodes.allow_signed_refusal(now, key) {
             return CallRefusal::TooMany.into();
         }
@@ -268,13 +273,15 @@ impl Registrar<'_> {
             role: state.role(&node.record),
             certificate: certificate.cloned().map(Box::new),
             proofs,
-            hold,
-            reads_archive: state.archives.awaits_first_report(self.out.at.now),
+            order_not_to_vote: hold,
+            is_registry_reading_archive: state
+                .backup_archive_reports
+                .awaits_first_report(self.out.input_time.now),
             genesis: chain.map(|chain| chain.document.value().clone()),
             genesis_hash: chain
                 .filter(|chain| !chain.document.has_alloc())
                 .map(|chain| chain.document.hash()),
-            waiting_for,
+            registrations_missing: waiting_for,
             message,
             authority_key: self.settings.authority.public(),
             heartbeat_interval_ms: state.rules.timings.heartbeat_interval.as_millis() as u64,
@@ -286,7 +293,7 @@ impl Registrar<'_> {
 
     /// Builds, signs and stores the genesis, if enough nodes have registered.
     pub(crate) fn form_genesis_if_ready(&mut self) -> Result<(), GenesisError> {
-        if !self.state.holds_lease(self.out.at.now) {
+        if !self.state.holds_lease(self.out.input_time.now) {
             return Ok(());
         }
         let Some(validators) = forming::genesis_validators(self.state) else {
@@ -297,7 +304,9 @@ impl Registrar<'_> {
         // earlier release would refuse a genesis that uses either.
         let supports_short_form = |member: &Member| {
             let node = self.state.nodes.by_key(&member.public_key);
-            node.is_some_and(|node| node.record.versions.params >= SHORT_FORM_VERSION)
+            node.is_some_and(|node| {
+                node.record.versions.newest_params_version >= SHORT_FORM_VERSION
+            })
         };
         let mut template = self.settings.genesis.clone();
         if validators.iter().all(supports_short_form) {
@@ -308,7 +317,7 @@ impl Registrar<'_> {
         }
 
         let authority = &self.settings.authority;
-        let unix_seconds = self.out.at.wall_ms / 1_000;
+        let unix_seconds = self.out.input_time.wall_ms / 1_000;
         let document = template.build_genesis(&validators, &authority.public(), unix_seconds)?;
 
         let chain = document.chain();
@@ -322,7 +331,7 @@ impl Registrar<'_> {
             .store_genesis(document, signed_record, self.out);
         self.out.event(&ClusterEvent::GenesisFormed {
             chain_id: chain.id,
-            genesis: chain.genesis,
+            genesis: chain.genesis_hash,
             validators: validators
                 .iter()
                 .map(|member| member.node_id.clone())
@@ -338,10 +347,10 @@ impl Registrar<'_> {
         signed: VerifiedCaller,
         mut heartbeat: Heartbeat,
     ) -> Result<HealthResponse, CallError> {
-        let at = self.out.at;
+        let at = self.out.input_time;
         self.state
             .nodes
-            .check_replay_and_rate(at.now, &signed.key, signed.counter)?;
+            .check_replay_and_rate(at.now, &signed.key, signed.request_counter)?;
         if heartbeat.evidence.len() > MAX_MEMBERS {
             let fault = RequestFieldFault::TooMany { max: MAX_MEMBERS };
             let field = "evidence";
@@ -354,13 +363,13 @@ impl Registrar<'_> {
         let proposal_approvals = heartbeat
             .proposal
             .as_mut()
-            .map(|report| (report.record, std::mem::take(&mut report.approvals)));
+            .map(|report| (report.record_hash, std::mem::take(&mut report.approvals)));
         let certificate = heartbeat.certificate.take().map(|boxed| *boxed);
-        let epoch_ends = std::mem::take(&mut heartbeat.epoch_ends);
-        let past_halt = heartbeat.past_halt.take();
+        let epoch_ends = std::mem::take(&mut heartbeat.epoch_end_certificates);
+        let past_halt = heartbeat.recently_ended_halt.take();
 
         let label = heartbeat.node_id.clone();
-        let is_archive = heartbeat.archive;
+        let is_archive = heartbeat.is_archive_node;
         let had_lost_data = self
             .state
             .nodes
@@ -392,9 +401,9 @@ impl Registrar<'_> {
                     node: label.clone(),
                 });
             }
-            if record.archive != is_archive {
+            if record.is_archive_node != is_archive {
                 let record = NodeRecord {
-                    archive: is_archive,
+                    is_archive_node: is_archive,
                     ..record.clone()
                 };
                 self.state.nodes.put(record, self.out);
@@ -432,12 +441,12 @@ impl Registrar<'_> {
         signed: Option<VerifiedCaller>,
         label: &NodeId,
     ) -> Result<HealthResponse, CallError> {
-        let at = self.out.at;
+        let at = self.out.input_time;
         let is_signed = signed.is_some();
         if let Some(signed) = signed {
             self.state
                 .nodes
-                .check_replay_and_rate(at.now, &signed.key, signed.counter)?;
+                .check_replay_and_rate(at.now, &signed.key, signed.request_counter)?;
             self.state.nodes.check_label(&signed.key, label)?;
             self.state.nodes.note_alive(at.now, at.wall_ms, label);
         }
@@ -449,7 +458,12 @@ impl Registrar<'_> {
         label: &NodeId,
         counted_as_heartbeat: bool,
     ) -> Result<HealthResponse, CallError> {
-        let health = discovery::health(self.state, self.out.at.now, label, counted_as_heartbeat);
+        let health = discovery::health(
+            self.state,
+            self.out.input_time.now,
+            label,
+            counted_as_heartbeat,
+        );
         Ok(health.ok_or(CallRefusal::UnknownKey)?)
     }
 }

@@ -36,7 +36,7 @@ use crate::{
     types::{
         node::{NodeRecord, parse_address},
         refusal::{CallRefusal, LabelOrigin, RequestFieldFault},
-        rights::{SeatApproval, TokenGrant},
+        rights::{AdmissionTokenRights, SeatApproval},
     },
 };
 
@@ -54,7 +54,7 @@ pub(crate) struct AcceptedRegistration {
     /// The node's new record.
     pub record: NodeRecord,
     /// The updated record of the key that this node supersedes.
-    pub superseded: Option<NodeRecord>,
+    pub superseded_node: Option<NodeRecord>,
     /// How the label was chosen, for the answer.
     pub label_origin: LabelOrigin,
     /// Whether the record is new or has changed, so that it must be stored and sent to other nodes.
@@ -67,9 +67,9 @@ pub(crate) struct RegistrationCaller {
     /// The key that signed the request.
     pub key: PublicKey,
     /// The request counter.
-    pub counter: u64,
+    pub request_counter: u64,
     /// What the caller's token allows.
-    pub grant: Option<TokenGrant>,
+    pub grant: Option<AdmissionTokenRights>,
     /// The time of the request, in milliseconds since 1970.
     pub wall_ms: u64,
 }
@@ -110,8 +110,9 @@ pub(crate) fn register(
 
     // Remember if only an endorsement admitted the node, so that it loses access when the
     // endorsement is revoked.
-    let needed_endorsement = old_record.is_some_and(|old| old.needs_endorsement);
-    record.needs_endorsement = !has_token_or_needs_none && (is_endorsed || needed_endorsement);
+    let needed_endorsement = old_record.is_some_and(|old| old.admitted_by_endorsement);
+    record.admitted_by_endorsement =
+        !has_token_or_needs_none && (is_endorsed || needed_endorsement);
 
     let registration = match old_record {
         Some(old) => admit_known_key(state, now, record, old, request, grant)?,
@@ -129,32 +130,32 @@ fn unlabelled_record(
 ) -> NodeRecord {
     NodeRecord {
         label: NodeId::numbered(0),
-        number: 0,
+        node_number: 0,
         public_key: caller.key,
         volume_id: request.volume_id,
         incarnation: request.incarnation,
         process: request.process,
-        counter: caller.counter,
-        is_leader: request.is_leader,
+        last_registration_counter: caller.request_counter,
+        requested_first_genesis_seat: request.wants_first_seat,
         observer: request.role == Role::Observer,
         addresses: request.addresses.clone(),
         http_url: request.http_url.clone(),
         rpc_url: request.rpc_url.clone(),
-        version: request.version.clone(),
+        software_version: request.version.clone(),
         zone: request.zone.clone(),
         versions: request.versions,
         registered_ms: caller.wall_ms,
         superseded_by: None,
         instance: None,
         approval: match caller.grant {
-            Some(TokenGrant::Validate) => SeatApproval::Approved,
+            Some(AdmissionTokenRights::Validate) => SeatApproval::Approved,
             _ => SeatApproval::Undecided,
         },
         leaving: None,
-        needs_endorsement: false,
+        admitted_by_endorsement: false,
         requested_label: old_record.and_then(|old| old.requested_label.clone()),
-        archive: old_record.is_some_and(|old| old.archive),
-        full_copy: old_record.is_some_and(|old| old.full_copy),
+        is_archive_node: old_record.is_some_and(|old| old.is_archive_node),
+        keeps_all_blocks: old_record.is_some_and(|old| old.keeps_all_blocks),
         full_copy_bytes: old_record.map_or(0, |old| old.full_copy_bytes),
         growth: old_record.and_then(|old| old.growth),
     }
@@ -167,7 +168,7 @@ fn admit_known_key(
     mut record: NodeRecord,
     old: &NodeRecord,
     request: &RegisterRequest,
-    grant: Option<&TokenGrant>,
+    grant: Option<&AdmissionTokenRights>,
 ) -> Result<AcceptedRegistration, CallRefusal> {
     // Another volume, or an older copy of the same one, would lack votes that the key has cast.
     if old.volume_id != request.volume_id {
@@ -175,13 +176,13 @@ fn admit_known_key(
     }
     if request.incarnation < old.incarnation {
         return Err(CallRefusal::Incarnation {
-            got: request.incarnation,
-            known: old.incarnation,
+            received_incarnation: request.incarnation,
+            registered_incarnation: old.incarnation,
         });
     }
 
     record.label = old.label.clone();
-    record.number = old.number;
+    record.node_number = old.node_number;
     record.instance = instance_of_known_key(state, now, old, grant);
     if old.approval != SeatApproval::Undecided {
         record.approval = old.approval;
@@ -210,13 +211,13 @@ fn admit_known_key(
 
     // The counter and the time differ in every registration, and are not worth a write.
     let comparable_record = NodeRecord {
-        counter: old.counter,
+        last_registration_counter: old.last_registration_counter,
         registered_ms: old.registered_ms,
         ..record.clone()
     };
     Ok(AcceptedRegistration {
         record,
-        superseded: None,
+        superseded_node: None,
         label_origin,
         has_record_changed: comparable_record != *old,
     })
@@ -242,14 +243,14 @@ pub(crate) fn conflict_with_other_process(
     if request.incarnation <= old.incarnation {
         return Some(CallRefusal::OtherStart {
             label: old.label.clone(),
-            got: request.incarnation,
-            known: old.incarnation,
+            received_incarnation: request.incarnation,
+            registered_incarnation: old.incarnation,
         });
     }
 
     // An open stream alone does not show that the earlier process is alive. A process that exits
     // closes its stream, but the stream of a lost machine stays open, and only the heartbeats stop.
-    let has_open_stream = node.volatile.stream_number != 0;
+    let has_open_stream = node.volatile.control_stream_number != 0;
     let has_recent_heartbeat = node
         .volatile
         .last_heartbeat
@@ -265,7 +266,10 @@ fn check_chain(state: &KernelState, request: &RegisterRequest) -> Result<(), Cal
     let own_genesis = state.membership.chain().map(|chain| chain.document.hash());
     match (request.genesis_hash, own_genesis) {
         (Some(genesis), None) => Err(CallRefusal::StoreLost { genesis }),
-        (Some(got), Some(known)) if got != known => Err(CallRefusal::OtherChain { got, known }),
+        (Some(got), Some(known)) if got != known => Err(CallRefusal::OtherChain {
+            reported_genesis_hash: got,
+            own_genesis_hash: known,
+        }),
         _ => Ok(()),
     }
 }
@@ -276,14 +280,17 @@ fn check_single_leader(
     state: &KernelState,
     registration: &AcceptedRegistration,
 ) -> Result<(), CallRefusal> {
-    if state.membership.chain().is_some() || !registration.record.is_leader {
+    if state.membership.chain().is_some() || !registration.record.requested_first_genesis_seat {
         return Ok(());
     }
 
-    let superseded_key = registration.superseded.as_ref().map(|old| old.public_key);
+    let superseded_key = registration
+        .superseded_node
+        .as_ref()
+        .map(|old| old.public_key);
     let mut records = state.nodes.all().values().map(|node| &node.record);
     let other_leader = records.find(|other| {
-        other.is_leader
+        other.requested_first_genesis_seat
             && state.may_validate(other)
             && other.superseded_by.is_none()
             && other.public_key != registration.record.public_key
@@ -304,9 +311,9 @@ fn instance_of_known_key(
     state: &KernelState,
     now: Now,
     old: &NodeRecord,
-    grant: Option<&TokenGrant>,
+    grant: Option<&AdmissionTokenRights>,
 ) -> Option<NodeId> {
-    let Some(TokenGrant::Instance(instance)) = grant else {
+    let Some(AdmissionTokenRights::Instance(instance)) = grant else {
         return old.instance.clone();
     };
 
@@ -336,13 +343,13 @@ fn has_room_for_stranger(state: &KernelState) -> bool {
 fn check_room_for_new_key(
     state: &KernelState,
     record: &NodeRecord,
-    grant: Option<&TokenGrant>,
+    grant: Option<&AdmissionTokenRights>,
 ) -> Result<(), CallRefusal> {
     let is_table_full = state.nodes.all().len() >= MAX_NODES_KNOWN;
     let is_stranger = match grant {
-        Some(TokenGrant::Instance(label)) => !state.fleet.managed().contains_key(label),
-        Some(TokenGrant::Validate) => false,
-        Some(TokenGrant::Connect) | None => !state.may_validate(record),
+        Some(AdmissionTokenRights::Instance(label)) => !state.fleet.managed().contains_key(label),
+        Some(AdmissionTokenRights::Validate) => false,
+        Some(AdmissionTokenRights::Connect) | None => !state.may_validate(record),
     };
 
     let nodes = state.nodes.all().values();
@@ -363,7 +370,7 @@ fn admit_new_key(
     now: Now,
     mut record: NodeRecord,
     request: &RegisterRequest,
-    grant: Option<&TokenGrant>,
+    grant: Option<&AdmissionTokenRights>,
 ) -> Result<AcceptedRegistration, CallRefusal> {
     sim_assert!(
         state.nodes.by_key(&record.public_key).is_none(),
@@ -393,7 +400,7 @@ fn admit_new_key(
         .unwrap_or_else(|| NodeId::numbered(next_number));
 
     let mut superseded = None;
-    let (label, label_origin) = if let Some(TokenGrant::Instance(instance)) = grant {
+    let (label, label_origin) = if let Some(AdmissionTokenRights::Instance(instance)) = grant {
         record.instance = Some(instance.clone());
         superseded = supersede_previous_key(state, now, instance, &free_label)?;
 
@@ -419,9 +426,9 @@ fn admit_new_key(
         )?
     };
 
-    record.number = label.number().unwrap_or(next_number);
+    record.node_number = label.number().unwrap_or(next_number);
     record.label = label;
-    if record.number > MAX_NODE_NUMBER {
+    if record.node_number > MAX_NODE_NUMBER {
         return Err(CallRefusal::Invalid {
             field: "node_id",
             fault: RequestFieldFault::TooLarge {
@@ -432,7 +439,7 @@ fn admit_new_key(
 
     Ok(AcceptedRegistration {
         record,
-        superseded,
+        superseded_node: superseded,
         label_origin,
         has_record_changed: true,
     })
@@ -521,7 +528,7 @@ fn is_label_reserved(state: &KernelState, label: &NodeId) -> bool {
             .nodes
             .all()
             .values()
-            .any(|node| node.record.number == number)
+            .any(|node| node.record.node_number == number)
 }
 
 /// Returns whether a node reports, is reached by its peers, or has had no time to report yet.
@@ -548,7 +555,7 @@ fn check_request(request: &RegisterRequest) -> Result<(), CallRefusal> {
     if !matches!(request.role, Role::Validator | Role::Observer) {
         return invalid("role", RequestFieldFault::Role);
     }
-    if request.role == Role::Observer && request.is_leader {
+    if request.role == Role::Observer && request.wants_first_seat {
         return invalid("is_leader", RequestFieldFault::ObserverLeads);
     }
     if request.incarnation == 0 {
@@ -579,10 +586,15 @@ fn check_request(request: &RegisterRequest) -> Result<(), CallRefusal> {
     let version = &request.version;
     if version.len() > MAX_VERSION_LEN || !version.bytes().all(is_printable_ascii) {
         let max = MAX_VERSION_LEN;
-        return invalid("version", RequestFieldFault::Characters { max });
+        return invalid(
+            "version",
+            RequestFieldFault::Characters {
+                max_characters: max,
+            },
+        );
     }
-    if request.versions.protocol_from > request.versions.protocol_to {
-        let max = request.versions.protocol_to.into();
+    if request.versions.oldest_protocol > request.versions.newest_protocol {
+        let max = request.versions.newest_protocol.into();
         return invalid(
             "versions.protocol_from",
             RequestFieldFault::TooLarge { max },

@@ -13,7 +13,7 @@ use crate::{
     kernel::{fleet::lifecycle::ManagedNode, state::KernelState},
     mutant,
     types::{
-        effect::TurnOutput,
+        effect::EffectCollector,
         instance::{InstanceExit, InstanceOrigin, ListedInstance},
         reason::DeliberateStop,
     },
@@ -25,7 +25,7 @@ pub(super) fn on_first_listing(
     state: &mut KernelState,
     ended: &[ListedInstance],
     nodes_with_data: &BTreeSet<NodeId>,
-    out: &mut TurnOutput,
+    out: &mut EffectCollector,
 ) {
     let is_starting_chain = state.fleet.was_shut_down()
         || state.provenance.is_unconfirmed()
@@ -97,7 +97,11 @@ fn quorum_may_be_running(state: &KernelState) -> bool {
 }
 
 /// Records the nodes that somebody stopped while no registry was running.
-fn note_unobserved_stops(state: &mut KernelState, ended: &[ListedInstance], out: &mut TurnOutput) {
+fn note_unobserved_stops(
+    state: &mut KernelState,
+    ended: &[ListedInstance],
+    out: &mut EffectCollector,
+) {
     for listed in ended {
         let label = &listed.instance.node;
         let is_planned_restart = state.feature_requests.restarting_instance.as_ref() == Some(label);
@@ -110,7 +114,7 @@ fn note_unobserved_stops(state: &mut KernelState, ended: &[ListedInstance], out:
 
         let record = &managed.record;
         let is_exit_explained = record.stopped.is_some() || record.awaits_stop();
-        let was_ever_started = record.generation > 0;
+        let was_ever_started = record.spawn_attempts > 0;
         if was_ever_started && !is_exit_explained {
             state
                 .fleet

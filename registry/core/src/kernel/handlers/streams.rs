@@ -7,7 +7,7 @@
 //! start that is older than the newest one they have accepted.
 
 use axolotl_common::{
-    Epoch, Fork, NodeId, PublicKey, SignedRecord, Versions,
+    Epoch, Fork, NodeId, PublicKey, SignedRecord, SupportedVersions,
     membership::RecordKind,
     recovery::{MAX_COUNTER_STEP, RegistryStart, max_counter_before_generation},
     registry_api::{
@@ -24,7 +24,7 @@ use crate::{
     },
     types::{
         call::{CallError, VerifiedCaller},
-        effect::{Effect, TurnOutput},
+        effect::{Effect, EffectCollector},
         refusal::{CallRefusal, RequestFieldFault},
     },
 };
@@ -42,7 +42,7 @@ const COUNTER_GAP_DIVISOR: u64 = 4;
 pub struct ControlStream {
     label: NodeId,
     key: PublicKey,
-    number: u64,
+    stream_number: u64,
 }
 
 impl ControlStream {
@@ -64,13 +64,13 @@ pub struct SentDirectives {
     /// node has its own sequence, so that a number reported by one node cannot raise another's.
     last_directive_number: u64,
     /// The registry start that was last introduced to the node.
-    introduced_start: Option<RegistryStart>,
+    introduced_registry_start: Option<RegistryStart>,
     /// The number of the recovery record that was last sent.
-    recovery_epoch: Option<Epoch>,
+    recovery_record_epoch: Option<Epoch>,
     peers: Option<Vec<PeerEntry>>,
     barred_keys: Option<Vec<PublicKey>>,
     /// The numbers of the records that were sent, and still wait for a block to carry them.
-    waiting_records: Vec<Epoch>,
+    waiting_record_epochs: Vec<Epoch>,
 }
 
 impl SentDirectives {
@@ -84,7 +84,11 @@ impl SentDirectives {
 
     /// Returns directives for the lists and records that have changed, and notes them as sent.
     /// Leaves out what a node with these `versions` could not read.
-    fn take_changes(&mut self, state: &KernelState, versions: &Versions) -> Vec<Directive> {
+    fn take_changes(
+        &mut self,
+        state: &KernelState,
+        versions: &SupportedVersions,
+    ) -> Vec<Directive> {
         let chain = state.membership.chain();
         let record_directive = |record: &SignedRecord| Directive::EpochRecord {
             record: record.clone(),
@@ -94,8 +98,8 @@ impl SentDirectives {
         // Send the newest recovery record, in case the node was away during that recovery.
         let recovery_record = chain.and_then(TrackedChain::newest_recovery);
         let recovery_epoch = recovery_record.map(|signed| signed.record.number);
-        if self.recovery_epoch != recovery_epoch {
-            self.recovery_epoch = recovery_epoch;
+        if self.recovery_record_epoch != recovery_epoch {
+            self.recovery_record_epoch = recovery_epoch;
             directives.extend(recovery_record.map(record_directive));
         }
 
@@ -106,24 +110,24 @@ impl SentDirectives {
         }
 
         let keys = discovery::barred_keys(state);
-        if versions.charter && self.barred_keys.as_ref() != Some(&keys) {
+        if versions.supports_charter && self.barred_keys.as_ref() != Some(&keys) {
             self.barred_keys = Some(keys.clone());
             directives.push(Directive::Bar { keys });
         }
 
         // Two records can wait for a block: the open proposal, and a change of the validators that
         // was signed after it.
-        let pending = chain.and_then(|chain| chain.pending.as_ref());
+        let pending = chain.and_then(|chain| chain.pending_epoch_record.as_ref());
         let earlier_proposal = chain
             .and_then(TrackedChain::open_proposal)
             .map(|proposal| proposal.signed)
             .filter(|proposal| Some(*proposal) != pending);
-        let already_sent = std::mem::take(&mut self.waiting_records);
+        let already_sent = std::mem::take(&mut self.waiting_record_epochs);
         for signed in earlier_proposal.into_iter().chain(pending) {
             if !can_send_record(signed, versions) {
                 continue;
             }
-            self.waiting_records.push(signed.record.number);
+            self.waiting_record_epochs.push(signed.record.number);
             if !already_sent.contains(&signed.record.number) {
                 directives.push(record_directive(signed));
             }
@@ -134,10 +138,10 @@ impl SentDirectives {
 }
 
 /// Returns whether a record has its signature, and a node with these `versions` can read it.
-fn can_send_record(signed: &SignedRecord, versions: &Versions) -> bool {
+fn can_send_record(signed: &SignedRecord, versions: &SupportedVersions) -> bool {
     let supports_kind = match &signed.record.kind {
         RecordKind::Fork(_) => versions.fork > Fork::PRAGUE,
-        RecordKind::Params(change) => versions.params >= change.version(),
+        RecordKind::Params(change) => versions.newest_params_version >= change.version(),
         _ => true,
     };
     let supports_ownership = signed
@@ -168,7 +172,7 @@ pub(crate) struct ControlStreamHandler<'a> {
     pub(crate) state: &'a mut KernelState,
     pub(crate) recovery: &'a Recovery,
     pub(crate) settings: &'a CoreSettings,
-    pub(crate) out: &'a mut TurnOutput,
+    pub(crate) out: &'a mut EffectCollector,
 }
 
 impl ControlStreamHandler<'_> {
@@ -180,9 +184,11 @@ impl ControlStreamHandler<'_> {
         last_accepted: u64,
         number: u64,
     ) -> Result<ControlStream, CallError> {
-        self.state
-            .nodes
-            .check_replay_and_rate(self.out.at.now, &signed.key, signed.counter)?;
+        self.state.nodes.check_replay_and_rate(
+            self.out.input_time.now,
+            &signed.key,
+            signed.request_counter,
+        )?;
         if last_accepted > MAX_DIRECTIVE_NUMBER {
             let fault = RequestFieldFault::TooLarge {
                 max: MAX_DIRECTIVE_NUMBER,
@@ -196,7 +202,7 @@ impl ControlStreamHandler<'_> {
             .nodes
             .by_key(&signed.key)
             .ok_or(CallRefusal::UnknownKey)?;
-        let has_older_stream = node.volatile.stream_number != 0;
+        let has_older_stream = node.volatile.control_stream_number != 0;
         let label = node.record.label.clone();
         self.state.nodes.set_stream(&label, number);
 
@@ -209,7 +215,7 @@ impl ControlStreamHandler<'_> {
         Ok(ControlStream {
             label,
             key: signed.key,
-            number,
+            stream_number: number,
         })
     }
 
@@ -222,7 +228,7 @@ impl ControlStreamHandler<'_> {
         mut sent: SentDirectives,
     ) -> Option<(Vec<SignedDirective>, SentDirectives)> {
         let node = self.state.nodes.all().get(&stream.label)?;
-        if node.volatile.stream_number != stream.number {
+        if node.volatile.control_stream_number != stream.stream_number {
             return None;
         }
         let recipient = node.record.public_key;
@@ -233,9 +239,9 @@ impl ControlStreamHandler<'_> {
         let mut directives = Vec::new();
 
         // Introduce the registry's start first: the node decides by it whether to accept the rest.
-        let current_start = self.recovery.durable().starts.last().copied();
-        if sent.introduced_start != current_start {
-            sent.introduced_start = current_start;
+        let current_start = self.recovery.durable().registry_starts.last().copied();
+        if sent.introduced_registry_start != current_start {
+            sent.introduced_registry_start = current_start;
             directives.push(self.recovery.introduction());
 
             // Send both lists again. If the node refused the previous start, it dropped them.
@@ -285,7 +291,7 @@ impl ControlStreamHandler<'_> {
             signed_directives.push(SignedDirective {
                 signature,
                 appointment: self.settings.appointment.clone(),
-                owner_changes: attached_owner_changes,
+                owner_change_records: attached_owner_changes,
                 ..unsigned
             });
         }
@@ -295,7 +301,7 @@ impl ControlStreamHandler<'_> {
     /// Records that a stream has closed. That suggests, but never proves, that the node has exited.
     pub(crate) fn close(&mut self, stream: &ControlStream) {
         if let Some(node) = self.state.nodes.all().get(&stream.label)
-            && node.volatile.stream_number == stream.number
+            && node.volatile.control_stream_number == stream.stream_number
         {
             self.state.nodes.set_stream(&stream.label, 0);
             tracing::debug!(node = %stream.label, "control stream closed");
@@ -309,9 +315,11 @@ impl ControlStreamHandler<'_> {
         signed: VerifiedCaller,
         answer: ControlAnswer,
     ) -> Result<Option<(RecoveryAnswer, Option<Notice>)>, CallError> {
-        self.state
-            .nodes
-            .check_replay_and_rate(self.out.at.now, &signed.key, signed.counter)?;
+        self.state.nodes.check_replay_and_rate(
+            self.out.input_time.now,
+            &signed.key,
+            signed.request_counter,
+        )?;
         self.state.nodes.check_label(&signed.key, &answer.node_id)?;
 
         let refusal = answer.refusal;
@@ -324,7 +332,7 @@ impl ControlStreamHandler<'_> {
                 seal_preview.and_then(|preview| preview.veto.as_ref()),
             )?;
 
-            let known_starts = &self.recovery.durable().starts;
+            let known_starts = &self.recovery.durable().registry_starts;
             if !is_credible(recovery, known_starts, self.state.authority_generation) {
                 return Err(CallRefusal::Invalid {
                     field: "recovery",
@@ -336,11 +344,11 @@ impl ControlStreamHandler<'_> {
 
         match &refusal {
             None => {
-                tracing::debug!(node = %answer.node_id, number = answer.number, "order carried out");
+                tracing::debug!(node = %answer.node_id, number = answer.directive_number, "order carried out");
             }
             Some(why) => tracing::warn!(
                 node = %answer.node_id,
-                number = answer.number,
+                number = answer.directive_number,
                 code = ?why.code,
                 "{} did not execute a directive: {:?}",
                 answer.node_id,
@@ -361,21 +369,21 @@ fn is_credible(answer: &RecoveryAnswer, known_starts: &[RegistryStart], generati
     let last_of_this_generation = max_counter_before_generation(generation.saturating_add(1));
     let highest_known_counter = known_starts
         .iter()
-        .map(|start| start.counter)
+        .map(|start| start.start_number)
         .fold(last_of_earlier_generations, u64::max);
     let counters_left = last_of_this_generation.saturating_sub(highest_known_counter);
     let max_credible_counter = highest_known_counter + counters_left / COUNTER_GAP_DIVISOR;
 
     let staged_ballot = answer.staged.as_ref().map(|staged| staged.ballot);
-    let ballots = || answer.promised.into_iter().chain(staged_ballot);
+    let ballots = || answer.promised_ballot.into_iter().chain(staged_ballot);
 
     let are_starts_credible = answer
         .newest_registry_start
         .into_iter()
         .chain(ballots().map(|ballot| ballot.start))
-        .all(|start| start.counter <= max_credible_counter);
+        .all(|start| start.start_number <= max_credible_counter);
     let are_attempts_credible = ballots().all(|ballot| {
-        ballot.attempt <= MAX_ATTEMPTS || ballot.start.counter <= last_of_earlier_generations
+        ballot.attempt <= MAX_ATTEMPTS || ballot.start.start_number <= last_of_earlier_generations
     });
     are_starts_credible && are_attempts_credible
 }

@@ -10,8 +10,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::{
-    Authorities, ChainParams, CommitCertificate, Epoch, EpochRecord, Fork, ForkChange,
-    ForkSchedule, Hash, Height, Member, NodeId, ParamsChange, ParamsSchedule, PublicKey,
+    ChainParams, CommitCertificate, Epoch, EpochRecord, Fork, ForkChange, ForkSchedule,
+    GenesisAuthorities, Hash, Height, Member, NodeId, ParamsChange, ParamsSchedule, PublicKey,
     SignedRecord, ValidatorSet, VolumeId,
     genesis::GenesisDocument,
     ids::MAX_HEIGHT,
@@ -23,7 +23,7 @@ use axolotl_common::{
 };
 
 use super::{
-    proposals::{ProposalOutcome, TrackedProposal},
+    proposals::{GovernanceProposalOutcome, TrackedGovernanceProposal},
     tenures::OwnershipHistory,
 };
 use crate::{
@@ -56,27 +56,27 @@ pub struct TrackedChain {
     /// Genesis document.
     pub document: GenesisDocument,
     /// The keys that may sign its records.
-    authorities: Authorities,
+    authorities: GenesisAuthorities,
     /// Every record that was ever signed, by number; some are void.
-    pub records: BTreeMap<Epoch, SignedRecord>,
+    pub epoch_records: BTreeMap<Epoch, SignedRecord>,
     /// The validator set of each record.
     sets: ValidatorSets,
     /// For each proposal, the change that it proposes and the epoch that it succeeds.
     proposed_changes: BTreeMap<Epoch, (ProposedChange, Epoch)>,
     /// For the hash of each record whose epoch has ended, the epoch that followed it.
-    successors: BTreeMap<Hash, Epoch>,
+    successors_by_record_hash: BTreeMap<Hash, Epoch>,
     /// The owners of the epochs up to the one in force.
     pub ownership_history: OwnershipHistory,
     /// Keys that a record has named as validators.
-    seat_spans: BTreeMap<PublicKey, SeatSpan>,
+    seat_spans: BTreeMap<PublicKey, ValidatorEpochSpan>,
     /// The newest restart record.
-    last_restart: Option<Epoch>,
+    last_restart_epoch: Option<Epoch>,
     /// Height and hash of the blocks that recovery and forced records made final.
-    recovery_bases: BTreeSet<(Height, Hash)>,
+    blocks_finalized_by_recovery: BTreeSet<(Height, Hash)>,
     /// Validators of the epoch in force.
     pub validators: ValidatorSet,
     /// The last epoch that began with accepted data loss; 0 if none did.
-    timeline: Epoch,
+    timeline_first_epoch: Epoch,
     /// Forks that the records of the lineage activate.
     pub forks: ForkSchedule,
     /// Parameters that the genesis and the records of the lineage set.
@@ -93,20 +93,20 @@ pub struct TrackedChain {
     starts_with_short_form_restart: bool,
     /// The newest signed record, if it is not in force yet. A block may still carry the planned
     /// records that it replaced: see [`Self::carriable_records`].
-    pub pending: Option<SignedRecord>,
+    pub pending_epoch_record: Option<SignedRecord>,
     /// When this process signed the pending record.
-    pub pending_since: Now,
+    pub pending_record_signed_at: Now,
 }
 
 /// The first and the last record that name a key. Its seats are searched only between them, so the
 /// search does not grow with the age of the chain.
 #[derive(Clone, Copy, Debug)]
-struct SeatSpan {
+struct ValidatorEpochSpan {
     first: Epoch,
     last: Epoch,
 }
 
-impl SeatSpan {
+impl ValidatorEpochSpan {
     fn of(epoch: Epoch) -> Self {
         Self {
             first: epoch,
@@ -117,7 +117,7 @@ impl SeatSpan {
 
 /// What a node reports of its chain.
 #[derive(Clone, Copy, Debug)]
-pub struct ChainReport {
+pub struct NodeChainReport {
     /// The node.
     pub key: PublicKey,
     /// Height of its head.
@@ -125,7 +125,7 @@ pub struct ChainReport {
     /// The epoch that governs the next block.
     pub epoch: Epoch,
     /// Hash of that epoch's record.
-    pub record_hash: Option<Hash>,
+    pub epoch_record_hash: Option<Hash>,
 }
 
 /// What has become of the pending record, according to the nodes' reports.
@@ -144,15 +144,15 @@ impl TrackedChain {
         let validators = ValidatorSet::new(&document.chain(), &record.record, rule);
         let number = record.record.number;
         let members = validators.members().iter();
-        let named = members.map(|member| (member.public_key, SeatSpan::of(number)));
+        let named = members.map(|member| (member.public_key, ValidatorEpochSpan::of(number)));
 
         Self {
             sets: [(number, validators.clone())].into(),
             seat_spans: named.collect(),
-            last_restart: (record.record.kind == RecordKind::Restart).then_some(number),
-            recovery_bases: BTreeSet::new(),
+            last_restart_epoch: (record.record.kind == RecordKind::Restart).then_some(number),
+            blocks_finalized_by_recovery: BTreeSet::new(),
             proposed_changes: BTreeMap::new(),
-            successors: BTreeMap::new(),
+            successors_by_record_hash: BTreeMap::new(),
             ownership_history: OwnershipHistory::of([&record.record].into_iter()),
             authorities: document.axolotl().authorities(),
             params: ChainParams::of_genesis(&document).into(),
@@ -160,13 +160,13 @@ impl TrackedChain {
             params_version: 0,
             has_all_records: true,
             starts_with_short_form_restart: false,
-            timeline: Epoch(0),
+            timeline_first_epoch: Epoch(0),
             document,
-            records: [(number, record)].into(),
+            epoch_records: [(number, record)].into(),
             validators,
             forks: ForkSchedule::default(),
-            pending: None,
-            pending_since: Now::ZERO,
+            pending_epoch_record: None,
+            pending_record_signed_at: Now::ZERO,
         }
     }
 
@@ -180,19 +180,19 @@ impl TrackedChain {
             let span = self
                 .seat_spans
                 .entry(member.public_key)
-                .or_insert(SeatSpan::of(number));
+                .or_insert(ValidatorEpochSpan::of(number));
             span.first = span.first.min(number);
             span.last = span.last.max(number);
         }
         if record.kind == RecordKind::Restart {
-            self.last_restart = self.last_restart.max(Some(number));
+            self.last_restart_epoch = self.last_restart_epoch.max(Some(number));
         }
         self.sets.insert(number, set);
 
         let predecessor = self
             .sets
             .values()
-            .rfind(|set| set.record_hash() == record.succeeds);
+            .rfind(|set| set.record_hash() == record.predecessor_hash);
         if let Some(predecessor) = predecessor
             && let Some(change) = ProposedChange::of(predecessor, record)
         {
@@ -204,10 +204,10 @@ impl TrackedChain {
         }
 
         if let Some(handover) = &record.handover {
-            self.recovery_bases
-                .insert((record.base_height, handover.base));
+            self.blocks_finalized_by_recovery
+                .insert((record.base_height, handover.base_block_hash));
         }
-        self.records.insert(number, signed);
+        self.epoch_records.insert(number, signed);
     }
 
     /// Puts a signed record into force, and recomputes everything that follows from the lineage.
@@ -217,21 +217,21 @@ impl TrackedChain {
         }
 
         // Any other pending record succeeds the epoch that just ended, so no block can carry it.
-        self.pending = None;
+        self.pending_epoch_record = None;
 
-        self.successors = self
+        self.successors_by_record_hash = self
             .lineage()
-            .map(|record| (record.succeeds, record.number))
+            .map(|record| (record.predecessor_hash, record.number))
             .collect();
         self.ownership_history = OwnershipHistory::of(self.lineage());
 
-        let last_data_loss = self
-            .records
-            .range(..=self.validators.epoch())
-            .rfind(|(_, signed)| {
-                matches!(signed.record.kind, RecordKind::Forced | RecordKind::Restart)
-            });
-        self.timeline = last_data_loss
+        let last_data_loss =
+            self.epoch_records
+                .range(..=self.validators.epoch())
+                .rfind(|(_, signed)| {
+                    matches!(signed.record.kind, RecordKind::Forced | RecordKind::Restart)
+                });
+        self.timeline_first_epoch = last_data_loss
             .map(|(number, _)| *number)
             .unwrap_or_default();
 
@@ -247,7 +247,7 @@ impl TrackedChain {
         let oldest_epoch = self.lineage().last().map(|record| record.number);
         self.has_all_records = oldest_epoch == Some(Epoch(0));
         self.starts_with_short_form_restart = oldest_epoch
-            .and_then(|number| self.records.get(&number))
+            .and_then(|number| self.epoch_records.get(&number))
             .is_some_and(|signed| self.is_short_form_restart(signed));
     }
 
@@ -261,7 +261,7 @@ impl TrackedChain {
             .appointment
             .as_ref()
             .map(|appointment| appointment.key);
-        let Some(signer) = appointed_key.or(self.authorities.genesis_key) else {
+        let Some(signer) = appointed_key.or(self.authorities.first_authority_key) else {
             return false;
         };
         signed.form(&self.document.chain(), &signer) == Some(SignatureForm::Short)
@@ -284,11 +284,11 @@ impl TrackedChain {
         let mut next_hash = self.validators.record_hash();
         let sets = self.sets.range(..=self.validators.epoch()).rev();
         sets.filter_map(move |(epoch, set)| {
-            let signed = self.records.get(epoch)?;
+            let signed = self.epoch_records.get(epoch)?;
             if set.record_hash() != next_hash {
                 return None;
             }
-            next_hash = signed.record.succeeds;
+            next_hash = signed.record.predecessor_hash;
             Some(&signed.record)
         })
     }
@@ -336,15 +336,15 @@ impl TrackedChain {
     }
 
     /// Returns the proposal with this number, and its outcome.
-    pub fn proposal(&self, epoch: Epoch) -> Option<TrackedProposal<'_>> {
+    pub fn proposal(&self, epoch: Epoch) -> Option<TrackedGovernanceProposal<'_>> {
         let (change, old_epoch) = self.proposed_changes.get(&epoch)?;
-        let signed = self.records.get(&epoch)?;
+        let signed = self.epoch_records.get(&epoch)?;
         let old_set = self.sets.get(old_epoch)?;
 
         let successor = self
-            .successors
-            .get(&signed.record.succeeds)
-            .and_then(|number| self.records.get(number))
+            .successors_by_record_hash
+            .get(&signed.record.predecessor_hash)
+            .and_then(|number| self.epoch_records.get(number))
             .map(|successor| &successor.record);
         let next_change = self
             .proposed_changes
@@ -355,7 +355,7 @@ impl TrackedChain {
         // While a recovery's record is pending, `carriable_records` returns nothing. The proposal
         // then stays open until that record is in force and determines the outcome.
         let is_recovery_pending = self
-            .pending
+            .pending_epoch_record
             .as_ref()
             .is_some_and(|pending| pending.record.kind.takes_effect_between_blocks());
         let may_still_be_carried = is_recovery_pending
@@ -363,17 +363,17 @@ impl TrackedChain {
                 .carriable_records()
                 .any(|waiting| waiting.record.number == epoch);
 
-        let proposal = TrackedProposal {
+        let proposal = TrackedGovernanceProposal {
             signed,
-            old_set,
+            preceding_validator_set: old_set,
             change,
-            outcome: ProposalOutcome::Open,
+            outcome: GovernanceProposalOutcome::Open,
         };
         Some(proposal.with_outcome(successor, next_change, may_still_be_carried))
     }
 
     /// Returns all proposals, newest first.
-    pub fn proposals(&self) -> impl Iterator<Item = TrackedProposal<'_>> {
+    pub fn proposals(&self) -> impl Iterator<Item = TrackedGovernanceProposal<'_>> {
         self.proposed_changes
             .keys()
             .rev()
@@ -382,10 +382,10 @@ impl TrackedChain {
 
     /// Returns the proposal, or the withdrawal, that waits for a block. It need not be the pending
     /// record: a change of the validators may have been signed since.
-    pub fn open_proposal(&self) -> Option<TrackedProposal<'_>> {
+    pub fn open_proposal(&self) -> Option<TrackedGovernanceProposal<'_>> {
         self.proposals()
             .next()
-            .filter(|proposal| proposal.outcome == ProposalOutcome::Open)
+            .filter(|proposal| proposal.outcome == GovernanceProposalOutcome::Open)
     }
 
     /// Returns the open proposal, if it is a parameter record.
@@ -397,13 +397,14 @@ impl TrackedChain {
     /// Returns the records above epoch `after` that changed the owners, oldest first. The owners
     /// decide who may appoint the registry.
     pub fn owner_changes(&self, after: Epoch) -> Vec<&SignedRecord> {
-        let lineage_epochs: BTreeSet<Epoch> = self.successors.values().copied().collect();
+        let lineage_epochs: BTreeSet<Epoch> =
+            self.successors_by_record_hash.values().copied().collect();
         let consecutive_epochs = lineage_epochs.iter().zip(lineage_epochs.iter().skip(1));
 
         consecutive_epochs
             .filter(|(_, epoch)| **epoch > after)
             .filter_map(|(previous_epoch, epoch)| {
-                let signed = self.records.get(epoch)?;
+                let signed = self.epoch_records.get(epoch)?;
                 let previous_set = self.sets.get(previous_epoch)?;
                 changes_owners(previous_set, &signed.record).then_some(signed)
             })
@@ -436,7 +437,7 @@ impl TrackedChain {
 
     /// Returns whether a restart record has a higher number than `epoch`.
     pub(crate) fn has_restart_after(&self, epoch: Epoch) -> bool {
-        self.last_restart > Some(epoch)
+        self.last_restart_epoch > Some(epoch)
     }
 
     /// Returns whether any record names a validator with this label.
@@ -449,7 +450,7 @@ impl TrackedChain {
 
     /// Returns the label of the node with this key and volume, from the newest record naming it.
     pub fn label_of(&self, key: &PublicKey, volume: VolumeId) -> Option<&NodeId> {
-        self.records
+        self.epoch_records
             .values()
             .rev()
             .flat_map(|signed| &signed.record.members)
@@ -462,7 +463,7 @@ impl TrackedChain {
     /// record is pending.
     pub fn carriable_records(&self) -> impl Iterator<Item = &SignedRecord> {
         // The base of the pending record is the head at the time of its signing.
-        let pending_base = match &self.pending {
+        let pending_base = match &self.pending_epoch_record {
             Some(pending) if pending.record.kind.is_planned() => Some(pending.record.base_height),
             _ => None,
         };
@@ -470,10 +471,10 @@ impl TrackedChain {
         let in_force = &self.validators;
         let may_be_carried = move |record: &EpochRecord| {
             record.kind.is_planned()
-                && record.succeeds == in_force.record_hash()
+                && record.predecessor_hash == in_force.record_hash()
                 && pending_base.is_some_and(|base| record.expiry_height > Some(base))
         };
-        self.records
+        self.epoch_records
             .range(in_force.epoch()..)
             .map(|(_, signed)| signed)
             .filter(move |signed| may_be_carried(&signed.record))
@@ -482,7 +483,10 @@ impl TrackedChain {
     /// Returns the members of every record that may take force: the pending one, and those that it
     /// replaced. A member may appear more than once.
     pub fn upcoming_members(&self) -> impl Iterator<Item = &Member> {
-        let records = self.pending.iter().chain(self.carriable_records());
+        let records = self
+            .pending_epoch_record
+            .iter()
+            .chain(self.carriable_records());
         records.flat_map(|signed| &signed.record.members)
     }
 
@@ -509,7 +513,7 @@ impl TrackedChain {
 
     /// Returns the pending record if it waits for the external signer.
     pub fn unsigned_record(&self) -> Option<&SignedRecord> {
-        let pending = self.pending.as_ref();
+        let pending = self.pending_epoch_record.as_ref();
         pending.filter(|signed| signed.signature.is_missing())
     }
 
@@ -521,14 +525,19 @@ impl TrackedChain {
             return Now::MAX;
         }
 
-        let highest_number = self.records.keys().next_back().copied().unwrap_or_default();
+        let highest_number = self
+            .epoch_records
+            .keys()
+            .next_back()
+            .copied()
+            .unwrap_or_default();
         let used_numbers = highest_number.0.saturating_sub(self.validators.epoch().0);
         let timeout = if used_numbers < MAX_EPOCH_STEP / 2 {
             RECORD_TIMEOUT
         } else {
             SLOW_RECORD_TIMEOUT
         };
-        self.pending_since + timeout
+        self.pending_record_signed_at + timeout
     }
 
     /// Returns the view of the epochs and records that a recovery needs.
@@ -537,7 +546,7 @@ impl TrackedChain {
         let oldest_planned = planned_epochs.next();
         let newest_planned = planned_epochs.last().or(oldest_planned);
         let pending_recovery = self
-            .pending
+            .pending_epoch_record
             .as_ref()
             .filter(|signed| signed.record.kind.takes_effect_between_blocks())
             .map(|signed| signed.record.number);
@@ -546,7 +555,7 @@ impl TrackedChain {
             chain: self.document.chain(),
             sets: &self.sets,
             origin: self.document.origin(),
-            recovery_bases: &self.recovery_bases,
+            blocks_finalized_by_recovery: &self.blocks_finalized_by_recovery,
             in_force: self.validators.epoch(),
             newest_planned,
             oldest_planned,
@@ -558,7 +567,7 @@ impl TrackedChain {
     /// Returns the newest signed recovery, forced or restart record up to the epoch in force. It is
     /// sent to members that return from an earlier epoch.
     pub fn newest_recovery(&self) -> Option<&SignedRecord> {
-        self.records
+        self.epoch_records
             .range(..=self.validators.epoch())
             .map(|(_, signed)| signed)
             .rfind(|signed| {
@@ -594,8 +603,8 @@ impl TrackedChain {
         &'a self,
         set: &'a ValidatorSet,
     ) -> Option<(&'a ValidatorSet, &'a SignedRecord)> {
-        let number = self.successors.get(&set.record_hash())?;
-        Some((set, self.records.get(number)?))
+        let number = self.successors_by_record_hash.get(&set.record_hash())?;
+        Some((set, self.epoch_records.get(number)?))
     }
 
     /// Returns whether a quorum of a certificate's own epoch has signed it. That epoch may have
@@ -608,7 +617,7 @@ impl TrackedChain {
 
     /// Returns the last epoch that began with accepted data loss; 0 if none did.
     pub fn timeline(&self) -> Epoch {
-        self.timeline
+        self.timeline_first_epoch
     }
 
     /// Returns whether a recovery started the epoch in force, and that epoch has finalised no block
@@ -621,7 +630,7 @@ impl TrackedChain {
 
     /// Returns the signed record of the epoch in force.
     pub fn record(&self) -> Option<&SignedRecord> {
-        self.records.get(&self.validators.epoch())
+        self.epoch_records.get(&self.validators.epoch())
     }
 
     /// Signs a planned record with these members and owners, under a number that was never used.
@@ -638,7 +647,7 @@ impl TrackedChain {
 
         if let Some(SignedRecord {
             record: pending, ..
-        }) = &self.pending
+        }) = &self.pending_epoch_record
         {
             // A pending change of the rules is no substitute for the new record, even with the same
             // members, if it waits for an approval: that approval may never come.
@@ -664,7 +673,7 @@ impl TrackedChain {
         head: Height,
         settings: &CoreSettings,
     ) -> Option<SignedRecord> {
-        if let Some(pending) = &self.pending {
+        if let Some(pending) = &self.pending_epoch_record {
             let may_replace_pending = match kind {
                 RecordKind::Params(ParamsChange::Withdraw) => pending.record.kind.is_planned(),
                 _ => pending.record.kind.params().is_some(),
@@ -696,7 +705,9 @@ impl TrackedChain {
         // that change activates.
         let activation_height = match kind {
             RecordKind::Fork(ForkChange::Activate(next)) => Some(next.height),
-            RecordKind::Fork(ForkChange::Cancel) => self.forks.next.map(|next| next.height),
+            RecordKind::Fork(ForkChange::Cancel) => {
+                self.forks.next_activation.map(|next| next.height)
+            }
             RecordKind::Params(ParamsChange::Set(request)) => request.height,
             RecordKind::Params(ParamsChange::Cancel | ParamsChange::Revoke) => {
                 self.params.next.map(|next| next.height)
@@ -717,17 +728,22 @@ impl TrackedChain {
     ) -> EpochRecord {
         // Never use a lower base than the pending record's. Records then expire in the order in
         // which they were signed, unless one names an activation height.
-        let base_height = match &self.pending {
+        let base_height = match &self.pending_epoch_record {
             Some(pending) => head.max(pending.record.base_height),
             None => head,
         };
-        let highest_number = self.records.keys().next_back().copied().unwrap_or_default();
+        let highest_number = self
+            .epoch_records
+            .keys()
+            .next_back()
+            .copied()
+            .unwrap_or_default();
         let expiry_height = self.expiry_height(&kind, base_height);
 
         let mut record = EpochRecord {
             number: Epoch(highest_number.0 + 1),
             kind,
-            succeeds: self.validators.record_hash(),
+            predecessor_hash: self.validators.record_hash(),
             members,
             base_height,
             expiry_height: Some(expiry_height),
@@ -756,7 +772,9 @@ impl TrackedChain {
             // while this record is pending. So this record must not expire before those proposals.
             let latest_proposal_expiry = self
                 .proposals()
-                .take_while(|proposal| proposal.old_set.epoch() == self.validators.epoch())
+                .take_while(|proposal| {
+                    proposal.preceding_validator_set.epoch() == self.validators.epoch()
+                })
                 .filter_map(|proposal| proposal.signed.record.expiry_height)
                 .max();
             record.expiry_height = Some(own_expiry).max(latest_proposal_expiry);
@@ -772,8 +790,8 @@ impl TrackedChain {
 
     /// Determines from the nodes' heads and epochs what has become of the pending record, and of
     /// those that it replaced. Returns `None` if no record is pending, or its outcome is open.
-    pub fn pending_outcome(&self, reports: &[ChainReport]) -> Option<PendingRecordOutcome> {
-        let pending = self.pending.as_ref()?;
+    pub fn pending_outcome(&self, reports: &[NodeChainReport]) -> Option<PendingRecordOutcome> {
+        let pending = self.pending_epoch_record.as_ref()?;
 
         for signed in self.carriable_records().chain([pending]) {
             if self.is_reported_in_force(&signed.record, reports) {
@@ -797,7 +815,7 @@ impl TrackedChain {
     }
 
     /// Returns whether enough members of a record report that they are in its epoch.
-    fn is_reported_in_force(&self, record: &EpochRecord, reports: &[ChainReport]) -> bool {
+    fn is_reported_in_force(&self, record: &EpochRecord, reports: &[NodeChainReport]) -> bool {
         let hash = record.hash(&self.document.chain());
         let is_member =
             |key: PublicKey| record.members.iter().any(|member| member.public_key == key);
@@ -805,7 +823,9 @@ impl TrackedChain {
             .iter()
             .filter(|report| {
                 report.epoch == record.number
-                    && report.record_hash.is_none_or(|reported| reported == hash)
+                    && report
+                        .epoch_record_hash
+                        .is_none_or(|reported| reported == hash)
                     && is_member(report.key)
             })
             .count();
@@ -823,12 +843,12 @@ impl TrackedChain {
     /// Returns the highest unknown epoch that validators report, if more of them report a record
     /// that the store lacks than can be Byzantine. Either the store is then older than the chain,
     /// or somebody else signs with the authority key.
-    pub fn reported_unknown_epoch(&self, reports: &[ChainReport]) -> Option<Epoch> {
+    pub fn reported_unknown_epoch(&self, reports: &[NodeChainReport]) -> Option<Epoch> {
         let chain = self.document.chain();
-        let is_in_store = |report: &ChainReport| {
-            self.records.get(&report.epoch).is_some_and(|signed| {
+        let is_in_store = |report: &NodeChainReport| {
+            self.epoch_records.get(&report.epoch).is_some_and(|signed| {
                 let has_same_hash = |reported| reported == signed.record.hash(&chain);
-                report.record_hash.is_none_or(has_same_hash)
+                report.epoch_record_hash.is_none_or(has_same_hash)
             })
         };
 
@@ -851,7 +871,7 @@ impl TrackedChain {
     }
 
     /// Returns the keys that may sign this chain's records.
-    pub fn authorities(&self) -> &Authorities {
+    pub fn authorities(&self) -> &GenesisAuthorities {
         &self.authorities
     }
 }

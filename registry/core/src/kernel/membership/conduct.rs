@@ -11,8 +11,8 @@ use crate::{
     Now,
     types::{
         cluster_event::ClusterEvent,
-        effect::{Effect, TurnOutput},
-        node::{Equivocation, LostVotesSwap, NodeRecord},
+        effect::{Effect, EffectCollector},
+        node::{Equivocation, NodeRecord, UndeliveredVotesSwap},
         stored::{StoreContents, StoreWrite},
     },
 };
@@ -24,8 +24,8 @@ pub const SWAP_INTERVAL: Duration = Duration::from_secs(600);
 #[derive(Clone, Debug)]
 pub struct ValidatorConduct {
     leader: Option<NodeId>,
-    silences: BTreeMap<PublicKey, VoteSilence>,
-    last_swap: Option<LastSwap>,
+    vote_silences: BTreeMap<PublicKey, VoteSilence>,
+    last_undelivered_votes_swap: Option<LastUndeliveredVotesSwap>,
     /// For each key that equivocated, since when this process has known that, and the proof.
     equivocations: BTreeMap<PublicKey, (Now, Equivocation)>,
 }
@@ -33,9 +33,9 @@ pub struct ValidatorConduct {
 impl ValidatorConduct {
     pub(crate) fn restored(stored: &StoreContents, wall_ms: u64) -> Self {
         let last_swap = stored
-            .last_swap
+            .last_undelivered_votes_swap
             .clone()
-            .map(|swap| LastSwap::restored(swap, wall_ms));
+            .map(|swap| LastUndeliveredVotesSwap::restored(swap, wall_ms));
         let equivocations = stored
             .equivocations
             .iter()
@@ -44,8 +44,8 @@ impl ValidatorConduct {
 
         Self {
             leader: None,
-            silences: BTreeMap::new(),
-            last_swap,
+            vote_silences: BTreeMap::new(),
+            last_undelivered_votes_swap: last_swap,
             equivocations,
         }
     }
@@ -56,12 +56,12 @@ impl ValidatorConduct {
 
     /// Returns the members whose votes do not arrive.
     pub fn silences(&self) -> &BTreeMap<PublicKey, VoteSilence> {
-        &self.silences
+        &self.vote_silences
     }
 
     /// Returns the last replacement of a running validator whose votes did not arrive.
-    pub(crate) fn last_swap(&self) -> Option<&LastSwap> {
-        self.last_swap.as_ref()
+    pub(crate) fn last_swap(&self) -> Option<&LastUndeliveredVotesSwap> {
+        self.last_undelivered_votes_swap.as_ref()
     }
 
     /// Returns the keys that signed two conflicting messages, and since when that is known.
@@ -72,11 +72,12 @@ impl ValidatorConduct {
     /// Returns whether this node lost its seat in the last swap, and has not restarted since. If it
     /// got a seat again, its votes would probably still not arrive.
     pub fn was_swapped_out_and_not_restarted(&self, record: &NodeRecord) -> bool {
-        self.last_swap
-            .as_ref()
-            .is_some_and(|LastSwap { swap, .. }| {
-                swap.replaced == record.public_key && swap.incarnation == record.incarnation
-            })
+        self.last_undelivered_votes_swap.as_ref().is_some_and(
+            |LastUndeliveredVotesSwap { swap, .. }| {
+                swap.replaced == record.public_key
+                    && swap.replaced_node_incarnation == record.incarnation
+            },
+        )
     }
 
     pub(crate) fn set_leader(&mut self, leader: Option<NodeId>) {
@@ -84,13 +85,17 @@ impl ValidatorConduct {
     }
 
     pub(crate) fn set_silences(&mut self, silences: BTreeMap<PublicKey, VoteSilence>) {
-        self.silences = silences;
+        self.vote_silences = silences;
     }
 
     /// Stores a swap that has just been decided.
-    pub(crate) fn record_swap(&mut self, last_swap: LastSwap, out: &mut TurnOutput) {
+    pub(crate) fn record_swap(
+        &mut self,
+        last_swap: LastUndeliveredVotesSwap,
+        out: &mut EffectCollector,
+    ) {
         out.persist(StoreWrite::LostVotesSwap(last_swap.swap.clone()));
-        self.last_swap = Some(last_swap);
+        self.last_undelivered_votes_swap = Some(last_swap);
     }
 
     /// Stores an equivocation whose signatures were checked.
@@ -98,9 +103,9 @@ impl ValidatorConduct {
         &mut self,
         node: NodeId,
         proof: Equivocation,
-        out: &mut TurnOutput,
+        out: &mut EffectCollector,
     ) {
-        let now = out.at.now;
+        let now = out.input_time.now;
         out.persist(StoreWrite::Equivocation(Box::new(proof.clone())));
         out.event(&ClusterEvent::Equivocated {
             node,
@@ -114,16 +119,16 @@ impl ValidatorConduct {
 
 /// The most recent swap, with the time at which the next one is allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LastSwap {
+pub struct LastUndeliveredVotesSwap {
     /// The swap as it is stored.
-    pub swap: LostVotesSwap,
+    pub swap: UndeliveredVotesSwap,
     /// No other swap happens before this time, on the clock of this process.
     pub next_swap_allowed_at: Now,
 }
 
-impl LastSwap {
+impl LastUndeliveredVotesSwap {
     /// Restores a swap in a process that starts at the wall-clock time `wall_ms`.
-    pub(crate) fn restored(swap: LostVotesSwap, wall_ms: u64) -> Self {
+    pub(crate) fn restored(swap: UndeliveredVotesSwap, wall_ms: u64) -> Self {
         // The clock of the process starts at zero, so the remaining time is also the deadline.
         let elapsed = Duration::from_millis(wall_ms.saturating_sub(swap.at_ms));
         Self {

@@ -13,7 +13,7 @@ use axolotl_common::{
 
 /// What has become of a proposal's record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProposalOutcome<'a> {
+pub enum GovernanceProposalOutcome<'a> {
     /// This is the newest proposal, and a block may still carry it.
     Open,
     /// A final block carries the proposal.
@@ -32,18 +32,18 @@ pub enum ProposalOutcome<'a> {
 
 /// A record that changes owners, forks or parameters, or withdraws such a change.
 #[derive(Clone, Copy, Debug)]
-pub struct TrackedProposal<'a> {
+pub struct TrackedGovernanceProposal<'a> {
     /// The record, with the approvals that validators have reported.
     pub signed: &'a SignedRecord,
     /// The validator set that the record succeeds.
-    pub old_set: &'a ValidatorSet,
+    pub preceding_validator_set: &'a ValidatorSet,
     /// The change that the record proposes.
     pub change: &'a ProposedChange,
     /// What has become of the proposal.
-    pub outcome: ProposalOutcome<'a>,
+    pub outcome: GovernanceProposalOutcome<'a>,
 }
 
-impl<'a> TrackedProposal<'a> {
+impl<'a> TrackedGovernanceProposal<'a> {
     /// Returns the number of the record.
     pub fn epoch(&self) -> Epoch {
         self.signed.record.number
@@ -51,7 +51,7 @@ impl<'a> TrackedProposal<'a> {
 
     /// Describes the change.
     pub fn describe(&self) -> String {
-        describe(self.old_set, &self.signed.record)
+        describe(self.preceding_validator_set, &self.signed.record)
     }
 
     /// Returns whether the change may still take effect, by this record or by a reissued one.
@@ -59,14 +59,15 @@ impl<'a> TrackedProposal<'a> {
         *self.change != ProposedChange::WITHDRAWAL
             && matches!(
                 self.outcome,
-                ProposalOutcome::Open | ProposalOutcome::Displaced(_)
+                GovernanceProposalOutcome::Open | GovernanceProposalOutcome::Displaced(_)
             )
     }
 
     /// Returns whether the owners must approve this proposal, and the approvals in the store fall
     /// short of a supermajority of seats. Those approvals were verified when they were stored.
     pub fn lacks_owner_approvals(&self) -> bool {
-        let Some(ownership) = deciding_owners(self.old_set, &self.signed.record) else {
+        let Some(ownership) = deciding_owners(self.preceding_validator_set, &self.signed.record)
+        else {
             return false;
         };
 
@@ -92,9 +93,9 @@ impl<'a> TrackedProposal<'a> {
     ) -> Self {
         let outcome = match successor {
             Some(successor) => self.outcome_after(successor, next_change),
-            None if next_change.is_some() => ProposalOutcome::Superseded,
-            None if may_still_be_carried => ProposalOutcome::Open,
-            None => ProposalOutcome::Expired,
+            None if next_change.is_some() => GovernanceProposalOutcome::Superseded,
+            None if may_still_be_carried => GovernanceProposalOutcome::Open,
+            None => GovernanceProposalOutcome::Expired,
         };
         Self { outcome, ..self }
     }
@@ -104,23 +105,25 @@ impl<'a> TrackedProposal<'a> {
         &self,
         successor: &'a EpochRecord,
         next_change: Option<&ProposedChange>,
-    ) -> ProposalOutcome<'a> {
+    ) -> GovernanceProposalOutcome<'a> {
         let record = &self.signed.record;
         if successor.number == record.number {
-            return ProposalOutcome::InForce;
+            return GovernanceProposalOutcome::InForce;
         }
         if record.expiry_height <= Some(successor.base_height) {
-            return ProposalOutcome::Expired;
+            return GovernanceProposalOutcome::Expired;
         }
         if self.is_withdrawn_by(successor) {
-            return ProposalOutcome::Withdrawn;
+            return GovernanceProposalOutcome::Withdrawn;
         }
 
         match next_change {
-            Some(change) if change == self.change => ProposalOutcome::Reissued,
-            Some(_) => ProposalOutcome::Withdrawn,
-            None if self.may_be_reissued_after(successor) => ProposalOutcome::Displaced(successor),
-            None => ProposalOutcome::Expired,
+            Some(change) if change == self.change => GovernanceProposalOutcome::Reissued,
+            Some(_) => GovernanceProposalOutcome::Withdrawn,
+            None if self.may_be_reissued_after(successor) => {
+                GovernanceProposalOutcome::Displaced(successor)
+            }
+            None => GovernanceProposalOutcome::Expired,
         }
     }
 
@@ -138,19 +141,22 @@ impl<'a> TrackedProposal<'a> {
         // A change of the owners lists all shares, so it would undo any change that the successor
         // has made to them.
         successor.ownership.as_deref().map(ProposedChange::from)
-            == self.old_set.ownership().map(ProposedChange::from)
+            == self
+                .preceding_validator_set
+                .ownership()
+                .map(ProposedChange::from)
     }
 
     /// Returns whether `successor` is a withdrawal in the form of releases without charters: a
     /// planned record that changes neither members nor owners.
     fn is_withdrawn_by(&self, successor: &EpochRecord) -> bool {
         self.signed.record.ownership.is_some()
-            && self.old_set.charter().is_none()
+            && self.preceding_validator_set.charter().is_none()
             && successor.kind == RecordKind::Planned
-            && successor.members == self.old_set.members()
+            && successor.members == self.preceding_validator_set.members()
             && successor.ownership.as_deref()
                 == self
-                    .old_set
+                    .preceding_validator_set
                     .ownership()
                     .map(Ownership::for_next_epoch)
                     .as_ref()

@@ -24,14 +24,14 @@ const ASK_INTERVAL: Now = Now::from_secs(1);
 
 /// Collects the validators' answers about the record that succeeded the store's epoch.
 #[derive(Clone, Debug, Default)]
-pub(super) struct SuccessorPoll {
+pub(super) struct SuccessorRecordPoll {
     /// When the validators were last asked.
     last_asked_at: Option<Now>,
     /// The record that each validator last reported, with its hash.
     answers: BTreeMap<PublicKey, (Hash, SignedRecord)>,
 }
 
-impl SuccessorPoll {
+impl SuccessorRecordPoll {
     /// Returns whether the validators may be asked again, and if so records the request.
     pub(super) fn try_ask(&mut self, now: Now) -> bool {
         let is_due = self
@@ -56,7 +56,7 @@ impl SuccessorPoll {
         let in_force = &chain.validators;
 
         let is_plausible = in_force.contains(&key)
-            && record.succeeds == in_force.record_hash()
+            && record.predecessor_hash == in_force.record_hash()
             && record.number > in_force.epoch()
             && signed.size() < MAX_RECORD_BYTES
             && check_members(record).is_ok()

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axolotl_common::{
     EpochRecord, PublicKey,
-    owners::{OwnerName, Tenure},
+    owners::{OwnerName, SeatEntitlement},
 };
 
 /// Past and present owners, and their validators.
@@ -34,7 +34,7 @@ impl OwnershipHistory {
             }
 
             let seats = record.members.iter().zip(&ownership.seats);
-            for (member, seat) in seats.filter(|(_, seat)| seat.tenure != Tenure::Vacant) {
+            for (member, seat) in seats.filter(|(_, seat)| seat.tenure != SeatEntitlement::Vacant) {
                 tenures
                     .last_owner_by_node
                     .entry(member.public_key)

@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::{
     Height, NodeId, PublicKey, ValidatorSet,
-    registry_api::{Symptom, SymptomCode, VoteReport},
+    registry_api::{NodeSymptom, SymptomCode, VoteReport},
 };
 
 use crate::{Now, mutant};
@@ -48,7 +48,7 @@ pub struct VoteReporter<'a> {
     /// Time of the report.
     pub reported_at: Now,
     /// For each validator, the last vote that the member received.
-    pub votes: &'a [VoteReport],
+    pub last_received_votes: &'a [VoteReport],
 }
 
 /// The evidence that a member's votes do not arrive.
@@ -72,10 +72,10 @@ pub struct VoteSilence {
 
 impl VoteSilence {
     /// Returns the symptom that the status shows for this member.
-    pub fn symptom(&self, now: Now) -> Symptom {
+    pub fn symptom(&self, now: Now) -> NodeSymptom {
         let age = now.saturating_sub(self.last_vote_at);
         let reporters: Vec<&str> = self.reporters.iter().map(NodeId::as_str).collect();
-        Symptom {
+        NodeSymptom {
             code: SymptomCode::NotVoting,
             text: format!(
                 "its votes have not reached {} for {} s, the last was for height {}; check the network between them, and the \
@@ -85,7 +85,7 @@ impl VoteSilence {
                 self.last_vote_height
             ),
             height: self.last_vote_height,
-            age_ms: age.as_millis() as u64,
+            last_vote_age_ms: age.as_millis() as u64,
             reporters: self.reporters.clone(),
         }
     }
@@ -93,11 +93,11 @@ impl VoteSilence {
 
 /// The reports of the other members about one member.
 #[derive(Clone, Debug, Default)]
-struct SilenceTally<'a> {
+struct VoteSilenceTally<'a> {
     /// The members that miss its votes, except for the leader, each with its report.
     silence_reports: Vec<(&'a VoteReporter<'a>, &'a VoteReport)>,
     /// Number of members that receive its votes, except for the leader.
-    receiver_count: usize,
+    members_receiving_votes: usize,
     /// Whether the leader receives its votes.
     is_received_by_leader: bool,
 }
@@ -118,7 +118,7 @@ fn reports_about_others<'a>(
     set: &'a ValidatorSet,
 ) -> impl Iterator<Item = &'a VoteReport> + use<'a> {
     let own_key = reporter.key;
-    let reports = reporter.votes.iter();
+    let reports = reporter.last_received_votes.iter();
     reports.filter(move |report| report.validator != own_key && set.contains(&report.validator))
 }
 
@@ -135,7 +135,7 @@ pub fn find_silent_members(
         .filter(|reporter| set.contains(&reporter.key) && !misses_all_votes(reporter, set))
         .collect();
 
-    let mut tallies = BTreeMap::<PublicKey, SilenceTally<'_>>::new();
+    let mut tallies = BTreeMap::<PublicKey, VoteSilenceTally<'_>>::new();
     for reporter in &credible_reporters {
         let mut counted_members = BTreeSet::new();
         for report in reports_about_others(reporter, set) {
@@ -152,7 +152,7 @@ pub fn find_silent_members(
             } else if misses_votes {
                 tally.silence_reports.push((reporter, report));
             } else {
-                tally.receiver_count += 1;
+                tally.members_receiving_votes += 1;
             }
         }
     }
@@ -169,13 +169,14 @@ pub fn find_silent_members(
         let key = member.public_key;
         let tally = tallies.remove(&key).unwrap_or_default();
         let is_silent = if n <= MAX_UNANIMOUS_SET_SIZE {
-            !tally.silence_reports.is_empty() && tally.receiver_count == 0
+            !tally.silence_reports.is_empty() && tally.members_receiving_votes == 0
         } else {
-            let is_contradicted = tally.receiver_count >= min_reports && !mutant!(OneReportCounts);
+            let is_contradicted =
+                tally.members_receiving_votes >= min_reports && !mutant!(OneReportCounts);
             tally.silence_reports.len() >= min_reports && !is_contradicted
         };
         let is_proven_voting =
-            tally.receiver_count + usize::from(tally.is_received_by_leader) >= min_reports;
+            tally.members_receiving_votes + usize::from(tally.is_received_by_leader) >= min_reports;
 
         let earlier_silence = earlier_silences.get(&key);
         if is_silent {
@@ -200,7 +201,7 @@ pub fn find_silent_members(
 /// Summarises the reports that miss a member's votes. Where they differ, uses the values that are
 /// most favourable to the member.
 fn confirmed_silence(
-    tally: &SilenceTally<'_>,
+    tally: &VoteSilenceTally<'_>,
     earlier: Option<&VoteSilence>,
     now: Now,
 ) -> VoteSilence {
@@ -209,7 +210,7 @@ fn confirmed_silence(
     let last_vote_height = reports().map(|(_, report)| report.height).max();
     let last_vote_at = reports()
         .map(|(reporter, report)| {
-            let age = std::time::Duration::from_millis(report.age_ms);
+            let age = std::time::Duration::from_millis(report.last_vote_age_ms);
             reporter.reported_at.saturating_sub(age)
         })
         .max();

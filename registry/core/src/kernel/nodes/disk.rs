@@ -16,7 +16,7 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use axolotl_common::registry_api::{CatchUp, Heartbeat, Resources};
+use axolotl_common::registry_api::{CatchUpProgress, Heartbeat, NodeResourceUsage};
 
 use crate::{Now, types::disks::DiskGrowth};
 
@@ -51,18 +51,18 @@ struct GrowthSample {
 struct DiskReading {
     received_at: Now,
     incarnation: u64,
-    resources: Resources,
+    resources: NodeResourceUsage,
 }
 
 /// What the forecast needs to know besides the node's heartbeat.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct DiskContext {
+pub(crate) struct DiskForecastContext {
     /// The length of the sliding window.
-    pub window: Duration,
+    pub forecast_window: Duration,
     /// `NODE_DISK` in bytes, if it applies to the node.
     pub data_limit_bytes: Option<u64>,
     /// Whether this node, or another one on its disk, is fetching data in bulk.
-    pub is_fetching: bool,
+    pub has_bulk_fetching_node: bool,
     /// The growth of the other nodes' data on this disk, in bytes per day. Set only for a shared
     /// disk, to which other programs may write too.
     pub neighbour_bytes_per_day: Option<u64>,
@@ -73,7 +73,7 @@ pub(crate) struct DiskContext {
 pub struct DiskTrend {
     last_reading: Option<DiskReading>,
     /// The sample to which changes are still being added.
-    open_sample: GrowthSample,
+    accumulating_sample: GrowthSample,
     /// The completed samples of the window, oldest first.
     samples: VecDeque<GrowthSample>,
     growth: Option<DiskGrowth>,
@@ -95,8 +95,8 @@ impl DiskTrend {
         &mut self,
         received_at: Now,
         incarnation: u64,
-        resources: Resources,
-        context: DiskContext,
+        resources: NodeResourceUsage,
+        context: DiskForecastContext,
     ) {
         let reading = DiskReading {
             received_at,
@@ -106,18 +106,18 @@ impl DiskTrend {
 
         // Skip the change across a bulk fetch, a restart or a resize: it is not lasting growth.
         if let Some(previous) = self.last_reading.replace(reading)
-            && !context.is_fetching
+            && !context.has_bulk_fetching_node
             && previous.incarnation == incarnation
             && is_same_disk(&previous.resources, &resources)
         {
-            self.open_sample.duration += received_at.saturating_sub(previous.received_at);
-            self.open_sample.added_disk_bytes +=
+            self.accumulating_sample.duration += received_at.saturating_sub(previous.received_at);
+            self.accumulating_sample.added_disk_bytes +=
                 used_bytes(&resources) as f64 - used_bytes(&previous.resources) as f64;
-            self.open_sample.added_data_bytes +=
+            self.accumulating_sample.added_data_bytes +=
                 resources.data_bytes as f64 - previous.resources.data_bytes as f64;
         }
 
-        if self.open_sample.duration >= context.window / MAX_SAMPLES {
+        if self.accumulating_sample.duration >= context.forecast_window / MAX_SAMPLES {
             self.close_sample();
         }
         self.update_forecast(&resources, context);
@@ -129,7 +129,7 @@ impl DiskTrend {
             self.samples.pop_front();
         }
         self.samples
-            .push_back(std::mem::take(&mut self.open_sample));
+            .push_back(std::mem::take(&mut self.accumulating_sample));
 
         if self.samples.len() >= MIN_SAMPLES {
             self.growth = Some(DiskGrowth {
@@ -140,7 +140,7 @@ impl DiskTrend {
     }
 
     /// Recomputes the time until the disk is full, and whether that calls for a warning.
-    fn update_forecast(&mut self, resources: &Resources, context: DiskContext) {
+    fn update_forecast(&mut self, resources: &NodeResourceUsage, context: DiskForecastContext) {
         self.full_in = self
             .growth
             .and_then(|growth| time_until_full(resources, context.data_limit_bytes, growth));
@@ -229,7 +229,7 @@ fn growth_per_day(samples: &VecDeque<GrowthSample>, added_bytes: fn(&GrowthSampl
 
 /// Returns the time until the disk is full or the data reaches its limit, whichever comes first.
 fn time_until_full(
-    resources: &Resources,
+    resources: &NodeResourceUsage,
     limit: Option<u64>,
     growth: DiskGrowth,
 ) -> Option<Duration> {
@@ -250,7 +250,7 @@ fn time_until_full(
 }
 
 /// Returns the bytes of the disk that are not available.
-pub(crate) fn used_bytes(resources: &Resources) -> u64 {
+pub(crate) fn used_bytes(resources: &NodeResourceUsage) -> u64 {
     resources
         .disk_total_bytes
         .saturating_sub(resources.disk_free_bytes)
@@ -258,24 +258,28 @@ pub(crate) fn used_bytes(resources: &Resources) -> u64 {
 
 /// Returns whether two readings are of the same file system, at the same size. The sizes may differ
 /// by one per cent, because the size that ZFS and btrfs report varies slightly.
-pub(crate) fn is_same_disk(one: &Resources, other: &Resources) -> bool {
+pub(crate) fn is_same_disk(one: &NodeResourceUsage, other: &NodeResourceUsage) -> bool {
     let size_difference = one.disk_total_bytes.abs_diff(other.disk_total_bytes);
     one.disk_id == other.disk_id && size_difference <= one.disk_total_bytes / 100
 }
 
 /// Returns whether a node is fetching data in bulk, by block sync, state sync or backfill.
 pub(crate) fn is_fetching(previous: Option<&Heartbeat>, heartbeat: &Heartbeat) -> bool {
-    let is_in_state_sync = matches!(heartbeat.catching_up, Some(CatchUp::State { .. }));
+    let is_in_state_sync = matches!(heartbeat.catching_up, Some(CatchUpProgress::State { .. }));
 
     // A backfill counts only while it makes progress, because it may wait for blocks indefinitely.
-    let has_backfilled = previous.is_some_and(|previous| heartbeat.oldest < previous.oldest);
+    let has_backfilled =
+        previous.is_some_and(|previous| heartbeat.oldest_block < previous.oldest_block);
 
     heartbeat.syncing || is_in_state_sync || has_backfilled
 }
 
 /// Returns the free and the total bytes for a node's data: those of its disk, capped by the
 /// `limit` from the settings.
-pub(crate) fn free_and_total_bytes(resources: &Resources, limit: Option<u64>) -> (u64, u64) {
+pub(crate) fn free_and_total_bytes(
+    resources: &NodeResourceUsage,
+    limit: Option<u64>,
+) -> (u64, u64) {
     let free = resources.disk_free_bytes;
     let total = resources.disk_total_bytes;
     match limit {

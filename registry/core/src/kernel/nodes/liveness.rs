@@ -65,7 +65,7 @@ pub struct LivenessVerdict {
     /// The reason for the state; `None` if the node is healthy or syncing.
     pub reason: Option<NodeStateReason>,
     /// When the state may change without a new report.
-    pub deadline: Option<Now>,
+    pub reevaluate_at: Option<Now>,
 }
 
 /// Decides the state of one node, by the table on the [module's page](self).
@@ -80,12 +80,12 @@ pub fn judge(
     let verdict = |state, reason: Option<NodeStateReason>, deadline| LivenessVerdict {
         state,
         reason,
-        deadline,
+        reevaluate_at: deadline,
     };
 
     if let Some(successor) = &evidence.superseded_by {
         let reason = NodeStateReason::KeyReplaced {
-            by: successor.clone(),
+            successor: successor.clone(),
         };
         return verdict(NodeState::Stopped, Some(reason), None);
     }
@@ -141,12 +141,16 @@ pub fn judge(
         .last_seen_at
         .map(|last_seen_at| now.saturating_sub(last_seen_at).as_secs());
     if peer_report_expires_at.is_some_and(|until| now < until) {
-        let reason = Some(NodeStateReason::ReachedByPeers { seconds });
+        let reason = Some(NodeStateReason::ReachedByPeers {
+            heartbeat_age_s: seconds,
+        });
         verdict(NodeState::Unreachable, reason, peer_report_expires_at)
     } else {
         verdict(
             NodeState::Failed,
-            Some(NodeStateReason::Silent { seconds }),
+            Some(NodeStateReason::Silent {
+                heartbeat_age_s: seconds,
+            }),
             None,
         )
     }
@@ -242,7 +246,7 @@ mod tests {
         for (i, (facts, now, state, deadline)) in cases.into_iter().enumerate() {
             let verdict = judge(&facts, s(now), AFTER, WORD);
             assert_eq!(
-                (verdict.state, verdict.deadline),
+                (verdict.state, verdict.reevaluate_at),
                 (state, deadline.map(s)),
                 "row {i} at {now} s: {facts:?}"
             );
@@ -261,7 +265,11 @@ mod tests {
                 let now = Now::from_millis(ms);
                 let verdict = judge(&facts, now, AFTER, WORD);
                 if verdict.state != last.state {
-                    assert_eq!(last.deadline, Some(now), "changed from {last:?} at {now:?}");
+                    assert_eq!(
+                        last.reevaluate_at,
+                        Some(now),
+                        "changed from {last:?} at {now:?}"
+                    );
                 }
                 last = verdict;
             }

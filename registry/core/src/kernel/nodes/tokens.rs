@@ -10,9 +10,9 @@ use axolotl_common::{PublicKey, sim_assert, tokens::TokenId};
 use crate::types::{
     call::CallError,
     cluster_event::ClusterEvent,
-    effect::TurnOutput,
+    effect::EffectCollector,
     refusal::CallRefusal,
-    rights::{MAX_TOKENS, TokenGrant, ValidatorToken},
+    rights::{AdmissionTokenRights, MAX_TOKENS, ValidatorToken},
     stored::StoreWrite,
 };
 
@@ -46,24 +46,29 @@ impl AdmissionTokens {
 
     /// Returns what a token allows `key` to do, or `None` if it allows nothing. The caller has
     /// checked that the owner of `key` possesses the token.
-    pub fn grant(&self, token: &TokenId, key: &PublicKey, wall_ms: u64) -> Option<TokenGrant> {
+    pub fn grant(
+        &self,
+        token: &TokenId,
+        key: &PublicKey,
+        wall_ms: u64,
+    ) -> Option<AdmissionTokenRights> {
         if self.join_token.as_ref() == Some(token) {
-            return Some(TokenGrant::Connect);
+            return Some(AdmissionTokenRights::Connect);
         }
         if let TokenId::Instance(label) = token {
-            return Some(TokenGrant::Instance(label.clone()));
+            return Some(AdmissionTokenRights::Instance(label.clone()));
         }
 
         let validator_token = self.validator_tokens.get(token)?;
         validator_token
             .admits(key, wall_ms)
-            .then_some(TokenGrant::Validate)
+            .then_some(AdmissionTokenRights::Validate)
     }
 
     /// Binds a validator token to the first key that uses it.
-    pub(crate) fn redeem(&mut self, id: &TokenId, key: PublicKey, out: &mut TurnOutput) {
+    pub(crate) fn redeem(&mut self, id: &TokenId, key: PublicKey, out: &mut EffectCollector) {
         sim_assert!(
-            self.grant(id, &key, out.at.wall_ms) == Some(TokenGrant::Validate),
+            self.grant(id, &key, out.input_time.wall_ms) == Some(AdmissionTokenRights::Validate),
             "a token is redeemed only by a key that it admits"
         );
 
@@ -76,7 +81,7 @@ impl AdmissionTokens {
     }
 
     /// Replaces the join token.
-    pub(crate) fn rotate_join_token(&mut self, new_token: TokenId, out: &mut TurnOutput) {
+    pub(crate) fn rotate_join_token(&mut self, new_token: TokenId, out: &mut EffectCollector) {
         out.persist(StoreWrite::JoinToken(new_token.clone()));
         self.join_token = Some(new_token);
         out.event(&ClusterEvent::JoinTokenReplaced);
@@ -86,9 +91,9 @@ impl AdmissionTokens {
     pub(crate) fn issue(
         &mut self,
         token: ValidatorToken,
-        out: &mut TurnOutput,
+        out: &mut EffectCollector,
     ) -> Result<(), CallError> {
-        let wall_ms = out.at.wall_ms;
+        let wall_ms = out.input_time.wall_ms;
         let expired_tokens = self
             .validator_tokens
             .extract_if(.., |_, token| token.has_expired(wall_ms));
@@ -113,7 +118,11 @@ impl AdmissionTokens {
     }
 
     /// Revokes a validator token. A node that has already used the token stays approved.
-    pub(crate) fn revoke(&mut self, id: &TokenId, out: &mut TurnOutput) -> Result<(), CallError> {
+    pub(crate) fn revoke(
+        &mut self,
+        id: &TokenId,
+        out: &mut EffectCollector,
+    ) -> Result<(), CallError> {
         if self.validator_tokens.remove(id).is_none() {
             return Err(CallRefusal::NoSuchToken { id: id.clone() }.into());
         }

@@ -16,8 +16,8 @@ use crate::kernel::{
 fn is_archive_node(state: &KernelState, label: &NodeId) -> bool {
     let node = state.nodes.all().get(label);
     let managed = state.fleet.managed().get(label);
-    node.is_some_and(|node| node.record.archive)
-        || managed.is_some_and(|managed| managed.record.archive)
+    node.is_some_and(|node| node.record.is_archive_node)
+        || managed.is_some_and(|managed| managed.record.is_archive_node)
 }
 
 /// Returns whether the replacement of the validator `replaced` is to be an archive node.
@@ -44,7 +44,12 @@ pub(crate) fn needs_archive_replacement(
         .filter(|seat| seat.condition.is_voting())
         .filter_map(|seat| state.nodes.by_key(&seat.member.public_key))
         .filter_map(|node| node.volatile.last_heartbeat.as_ref())
-        .any(|(_, beat)| state.membership.origin().is_history_complete(beat.oldest))
+        .any(|(_, beat)| {
+            state
+                .membership
+                .origin()
+                .is_history_complete(beat.oldest_block)
+        })
 }
 
 /// Drops all candidates but archive nodes, if the only outgoing seat is that of an archive node and
@@ -66,8 +71,8 @@ pub(crate) fn reserve_seat_for_archive_node(state: &KernelState, observed: &mut 
     }
 
     // A replacement may exceed the limit on living nodes by one.
-    let can_add_node =
-        observed.runs_nodes && observed.living_node_count <= observed.rules.max_live_nodes();
+    let can_add_node = observed.runtime_starts_nodes
+        && observed.living_node_count <= observed.rules.max_live_nodes();
     let is_archive_candidate = |candidate: &Candidate| is_archive_node(state, &candidate.label);
     if can_add_node || observed.candidates.iter().any(is_archive_candidate) {
         observed.candidates.retain(is_archive_candidate);

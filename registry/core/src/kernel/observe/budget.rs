@@ -17,7 +17,10 @@ pub(crate) fn disruption_budget(state: &KernelState) -> DisruptionBudget {
 
     // Besides the set in force, consider those of the signed records, and that of a record which
     // will be signed once the engine has its budget.
-    let signed_records = chain.pending.iter().chain(chain.carriable_records());
+    let signed_records = chain
+        .pending_epoch_record
+        .iter()
+        .chain(chain.carriable_records());
     let possible_sets: Vec<&[Member]> = signed_records
         .map(|signed| signed.record.members.as_slice())
         .chain(state.disruption.waiting_members())

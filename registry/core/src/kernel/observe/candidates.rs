@@ -43,7 +43,7 @@ pub(crate) fn candidates(
 
         candidates.push(Candidate {
             label: label.clone(),
-            number: record.number,
+            node_number: record.node_number,
             member: Some(record.as_member()),
             zone: state.failure_domain(record),
             stage: match find_obstacle(state, node, managed, now) {
@@ -68,7 +68,7 @@ pub(crate) fn candidates(
         };
         candidates.push(Candidate {
             label: label.clone(),
-            number: managed.record.number,
+            node_number: managed.record.node_number,
             member: None,
             zone: managed.zone().cloned(),
             stage: CandidateStage::NotReady(why),
@@ -184,7 +184,7 @@ fn reports_unfit(node: &Node) -> bool {
     node.volatile
         .last_heartbeat
         .as_ref()
-        .is_some_and(|(_, beat)| beat.unfit.is_some())
+        .is_some_and(|(_, beat)| beat.unfit_reason.is_some())
 }
 
 /// Returns whether a node that another tool created is in a crash loop and has no seat. The

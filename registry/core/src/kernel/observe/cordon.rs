@@ -46,8 +46,8 @@ pub(super) fn apply(state: &KernelState, observed: &mut ObservedCluster) {
 
     let cordon = Cordon {
         zone: request.zone.clone(),
-        moves_seats_out: request.moves_seats,
-        excused_instances: excused_nodes(state)
+        moves_seats_out: request.evacuates_validators,
+        instances_allowed_down: excused_nodes(state)
             .filter_map(|node| node.record.instance.clone())
             .collect(),
         excused_spare_count: excused_spares(state).count(),
@@ -55,7 +55,7 @@ pub(super) fn apply(state: &KernelState, observed: &mut ObservedCluster) {
 
     // An excused instance is expected back, so it must not be removed for being down or silent.
     for instance in &mut observed.instances {
-        if cordon.excused_instances.contains(&instance.label) {
+        if cordon.instances_allowed_down.contains(&instance.label) {
             instance.removal_reason = None;
         }
     }
@@ -102,10 +102,10 @@ fn excuse_seats(state: &KernelState, request: &CordonRequest, observed: &mut Obs
         seat.zone.get_or_insert_with(|| request.zone.clone());
 
         if may_excuse && is_explained_by_maintenance(&seat.condition) {
-            seat.lost_votes = None;
+            seat.undelivered_votes = None;
             seat.condition = ValidatorCondition::Waiting {
                 why: NodeStateReason::Maintenance,
-                until: None,
+                reevaluate_at: None,
             };
         }
     }

@@ -80,7 +80,10 @@ pub(super) fn awaits_restarts(state: &KernelState, seats: &[Seat], now: Now) -> 
     let is_restarting = |seat: &&Seat| {
         let is_managed = seat.is_instance_running.is_some();
         let has_time_left = match seat.condition {
-            ValidatorCondition::Waiting { until, .. } => until.is_some_and(|until| now < until),
+            ValidatorCondition::Waiting {
+                reevaluate_at: until,
+                ..
+            } => until.is_some_and(|until| now < until),
             _ => false,
         };
         is_managed && has_time_left

@@ -6,15 +6,15 @@ use axolotl_common::{Member, NodeId};
 use crate::{
     Now,
     kernel::{
-        frontier, membership::chain::ChainReport, planner::permits::Inhibitor, recovery::Recovery,
-        state::KernelState,
+        frontier, membership::chain::NodeChainReport, planner::permits::Inhibitor,
+        recovery::Recovery, state::KernelState,
     },
     mutant,
-    types::reason::Fence,
+    types::reason::RegistryFenceReason,
 };
 
 /// Returns the heads and epochs of the nodes that report in time.
-pub(crate) fn chain_reports(state: &KernelState, now: Now) -> Vec<ChainReport> {
+pub(crate) fn chain_reports(state: &KernelState, now: Now) -> Vec<NodeChainReport> {
     state
         .nodes
         .all()
@@ -22,21 +22,23 @@ pub(crate) fn chain_reports(state: &KernelState, now: Now) -> Vec<ChainReport> {
         .filter_map(|node| {
             let (received_at, beat) = node.volatile.last_heartbeat.as_ref()?;
             let is_in_time = now.saturating_sub(*received_at) < state.rules.timings.unhealthy_after;
-            is_in_time.then_some(ChainReport {
+            is_in_time.then_some(NodeChainReport {
                 key: node.record.public_key,
                 height: beat.height,
                 epoch: beat.epoch,
-                record_hash: beat.record,
+                epoch_record_hash: beat.epoch_record_hash,
             })
         })
         .collect()
 }
 
 /// Returns a fence if this store is older than the chain, and so must not change the validators.
-pub(crate) fn outdated_store(state: &KernelState, now: Now) -> Option<Fence> {
+pub(crate) fn outdated_store(state: &KernelState, now: Now) -> Option<RegistryFenceReason> {
     let chain = state.membership.chain()?;
     let reported = chain.reported_unknown_epoch(&chain_reports(state, now))?;
-    Some(Fence::OldStore { reported })
+    Some(RegistryFenceReason::OldStore {
+        epoch_reported_by_validators: reported,
+    })
 }
 
 /// Returns an inhibitor against creating nodes if too few validators have called this process.
@@ -60,14 +62,21 @@ pub(crate) fn missing_contact(state: &KernelState) -> Option<Inhibitor> {
     } else {
         set.rule().byzantine_faults(set.len()) + 1
     };
-    (have < needed).then_some(Inhibitor::Contact { have, needed })
+    (have < needed).then_some(Inhibitor::Contact {
+        validators_heard_from: have,
+        required_validators: needed,
+    })
 }
 
 /// Returns why the registry must not act on nodes or validators, if there is a reason.
 ///
 /// The reasons are checked in this order: the archive contradicts the site, the store is older than
 /// the chain, the validators refuse this registry, or another registry may hold the lease.
-pub(crate) fn fence(state: &KernelState, recovery: &Recovery, now: Now) -> Option<Fence> {
+pub(crate) fn fence(
+    state: &KernelState,
+    recovery: &Recovery,
+    now: Now,
+) -> Option<RegistryFenceReason> {
     let refused_by_validators = || recovery.fence_if_refused(&state.membership.chain()?.validators);
     frontier::fence(state, now)
         .or_else(|| outdated_store(state, now))
@@ -77,7 +86,7 @@ pub(crate) fn fence(state: &KernelState, recovery: &Recovery, now: Now) -> Optio
 
 /// Returns a fence if this store has no genesis, but there is evidence that a chain already exists.
 /// The store must then not form a genesis.
-pub(crate) fn existing_chain(state: &KernelState) -> Option<Fence> {
+pub(crate) fn existing_chain(state: &KernelState) -> Option<RegistryFenceReason> {
     if state.membership.chain().is_some() {
         return None;
     }
@@ -88,12 +97,12 @@ pub(crate) fn existing_chain(state: &KernelState) -> Option<Fence> {
         && !orphans.is_empty()
     {
         let nodes = orphans.to_vec();
-        return Some(Fence::OrphanedData { nodes, platform });
+        return Some(RegistryFenceReason::OrphanedData { nodes, platform });
     }
 
     // A node has presented a genesis that this store does not know.
     let genesis = state.membership.foreign_genesis()?;
-    Some(Fence::ForeignGenesis { genesis, platform })
+    Some(RegistryFenceReason::ForeignGenesis { genesis, platform })
 }
 
 /// Returns whether a genesis may be formed: the runtime has listed its nodes, and nothing points to

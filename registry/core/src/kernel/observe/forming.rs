@@ -32,7 +32,7 @@ pub(crate) fn genesis_candidates(state: &KernelState) -> Vec<&NodeRecord> {
         .map(|node| &node.record)
         .filter(is_eligible)
         .collect();
-    records.sort_by_key(|record| (!record.is_leader, record.number));
+    records.sort_by_key(|record| (!record.requested_first_genesis_seat, record.node_number));
     records
 }
 
@@ -70,17 +70,19 @@ pub(crate) fn missing_node_count(state: &KernelState) -> usize {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum GenesisWait {
+pub enum GenesisWaitReason {
     /// Nodes have not registered yet.
     NodesAwaited {
         /// Nodes that have registered.
         registered: usize,
         /// Nodes that must register.
-        wanted: usize,
+        #[serde(rename = "wanted")]
+        required_nodes: usize,
         /// Nodes that are missing.
         missing: usize,
         /// Nodes that were started and have not registered.
-        started: Vec<NodeId>,
+        #[serde(rename = "started")]
+        started_unregistered_nodes: Vec<NodeId>,
         /// Nodes that have registered and wait for an operator's approval.
         unapproved: Vec<NodeId>,
     },
@@ -91,14 +93,14 @@ pub enum GenesisWait {
     },
 }
 
-impl fmt::Display for GenesisWait {
+impl fmt::Display for GenesisWaitReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NodesAwaited {
                 registered,
-                wanted,
+                required_nodes: wanted,
                 missing,
-                started,
+                started_unregistered_nodes: started,
                 unapproved,
             } => {
                 write!(
@@ -129,12 +131,12 @@ impl fmt::Display for GenesisWait {
 }
 
 /// Returns what the genesis waits for; `None` once it is formed.
-pub(crate) fn genesis_wait(state: &KernelState) -> Option<GenesisWait> {
+pub(crate) fn genesis_wait(state: &KernelState) -> Option<GenesisWaitReason> {
     if state.membership.chain().is_some() {
         return None;
     }
     if let Some(genesis) = state.membership.foreign_genesis() {
-        return Some(GenesisWait::ChainExists { genesis });
+        return Some(GenesisWaitReason::ChainExists { genesis });
     }
 
     let unregistered_instances = state
@@ -144,11 +146,11 @@ pub(crate) fn genesis_wait(state: &KernelState) -> Option<GenesisWait> {
         .filter(|label| state.nodes.node_run_by(label).is_none())
         .cloned()
         .collect();
-    Some(GenesisWait::NodesAwaited {
+    Some(GenesisWaitReason::NodesAwaited {
         registered: genesis_candidates(state).len(),
-        wanted: state.genesis_size(),
+        required_nodes: state.genesis_size(),
         missing: missing_node_count(state),
-        started: unregistered_instances,
+        started_unregistered_nodes: unregistered_instances,
         unapproved: unapproved_nodes(state, |_| true),
     })
 }

@@ -6,7 +6,7 @@ use super::{fences, refusals};
 use crate::{
     Now,
     kernel::{planner::permits::Inhibitor, state::KernelState},
-    types::reason::Fence,
+    types::reason::RegistryFenceReason,
 };
 
 /// Time in which a stopped node may return as a spare before a new spare is added. The stopped node
@@ -14,7 +14,11 @@ use crate::{
 const SPARE_RETURN_GRACE: Duration = Duration::from_secs(5);
 
 /// Returns the inhibitors, including those whose timer has expired.
-pub(crate) fn inhibitors(state: &KernelState, fence: Option<Fence>, now: Now) -> Vec<Inhibitor> {
+pub(crate) fn inhibitors(
+    state: &KernelState,
+    fence: Option<RegistryFenceReason>,
+    now: Now,
+) -> Vec<Inhibitor> {
     let fleet = &state.fleet;
     let mut inhibitors = Vec::new();
 
@@ -48,17 +52,23 @@ pub(crate) fn inhibitors(state: &KernelState, fence: Option<Fence>, now: Now) ->
 }
 
 /// Returns the inhibitor for `fence`, for an existing chain or for an unconfirmed store.
-fn fence_inhibitor(state: &KernelState, fence: Option<Fence>, now: Now) -> Option<Inhibitor> {
+fn fence_inhibitor(
+    state: &KernelState,
+    fence: Option<RegistryFenceReason>,
+    now: Now,
+) -> Option<Inhibitor> {
     let fence = fence.or_else(|| fences::existing_chain(state));
 
     // Two cases must still permit restarts, because only running nodes can resolve them. A restored
     // store needs the validators for its takeover, and a site that the archive contradicts needs
     // its nodes for the comparison with the archive.
-    let needs_running_nodes =
-        state.provenance.is_unconfirmed() || fence.as_ref().is_some_and(Fence::needs_restore);
+    let needs_running_nodes = state.provenance.is_unconfirmed()
+        || fence
+            .as_ref()
+            .is_some_and(RegistryFenceReason::needs_restore);
     if needs_running_nodes && state.holds_lease(now) {
         Some(Inhibitor::Unconfirmed(
-            fence.unwrap_or(Fence::TakeOverNeeded),
+            fence.unwrap_or(RegistryFenceReason::TakeOverNeeded),
         ))
     } else {
         fence.map(Inhibitor::Fenced)

@@ -13,7 +13,7 @@ use crate::{
     kernel::{
         fleet::{
             backoff::CRASH_LOOP_THRESHOLD,
-            lifecycle::{ManagedNode, StartResponsibility},
+            lifecycle::{ManagedNode, NodeStartResponsibility},
         },
         nodes::{Node, liveness::LivenessVerdicts},
         planner::observed::ObservedInstance,
@@ -47,7 +47,7 @@ pub(crate) fn observe_instance(
 
     ObservedInstance {
         label: label.clone(),
-        number: managed.record.number,
+        node_number: managed.record.node_number,
         hung_since: node
             .filter(|node| node.is_hung())
             .and_then(|node| node.volatile.hung_since),
@@ -55,8 +55,9 @@ pub(crate) fn observe_instance(
         is_running: managed.is_running(),
         is_leader: node.is_some_and(|node| state.conduct.leader() == Some(&node.record.label)),
         has_or_gets_seat: is_member,
-        is_absent: managed.start_responsibility() == StartResponsibility::CreatingTool,
-        has_data: managed.has_data,
+        is_missing_from_runtime: managed.start_responsibility()
+            == NodeStartResponsibility::CreatingTool,
+        has_node_data: managed.has_data,
         removal_reason: removal,
         is_crash_looping: managed.backoff.crash_loop_until().is_some(),
         backoff_until: managed.backoff.next_start_at(),
@@ -99,7 +100,7 @@ fn find_disqualification(state: &KernelState, node: &Node) -> Option<RemovalReas
         .volatile
         .last_heartbeat
         .as_ref()
-        .is_some_and(|(_, beat)| beat.unfit.is_some() || beat.data_lost);
+        .is_some_and(|(_, beat)| beat.unfit_reason.is_some() || beat.data_lost);
 
     if reports_unfit {
         if has_conflict(state, &record.label) {
@@ -222,6 +223,6 @@ pub(crate) fn has_conflict(state: &KernelState, label: &NodeId) -> bool {
         .all()
         .get(label)
         .and_then(|node| node.volatile.last_heartbeat.as_ref())
-        .and_then(|(_, beat)| beat.unfit.as_ref())
+        .and_then(|(_, beat)| beat.unfit_reason.as_ref())
         .is_some_and(|unfit| unfit.code == UNFIT_CONFLICT)
 }

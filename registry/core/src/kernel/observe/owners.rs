@@ -2,7 +2,7 @@
 
 use axolotl_common::{
     Member,
-    owners::{Owner, OwnerName, Share, deciding_owners},
+    owners::{Owner, OwnerName, OwnerSeatShare, deciding_owners},
     registry_api::OwnerStatus,
 };
 
@@ -83,7 +83,7 @@ pub(crate) fn node_owners(state: &KernelState, candidates: &[Candidate]) -> Opti
             .charter
             .as_ref()
             .is_some_and(|charter| charter.generation() < state.authority_generation),
-        awaits_approval: open_proposal
+        change_awaits_owner_approval: open_proposal
             .is_some_and(|signed| deciding_owners(&chain.validators, &signed.record).is_some()),
     })
 }
@@ -106,14 +106,18 @@ pub(crate) fn owner_statuses(
         .filter_map(|spare| state.endorsements.endorser(ownership, spare))
         .collect();
 
-    let status_of = |Share { name, key, seats }| OwnerStatus {
-        spares: endorsers_of_ready_spares
+    let status_of = |OwnerSeatShare {
+                         name,
+                         key,
+                         seat_count: seats,
+                     }| OwnerStatus {
+        spare_count: endorsers_of_ready_spares
             .iter()
             .filter(|endorser| endorser.key == key)
             .count(),
         name,
         key,
-        seats,
+        seat_count: seats,
     };
     ownership.shares().into_iter().map(status_of).collect()
 }

@@ -9,11 +9,11 @@ use axolotl_common::{
     registry_api::Heartbeat,
 };
 
-use super::{roster::RosterBuilder, rule_changes};
+use super::{roster::ProposedValidatorsBuilder, rule_changes};
 use crate::{
     Now,
     kernel::{
-        membership::proposals::{ProposalOutcome, TrackedProposal},
+        membership::proposals::{GovernanceProposalOutcome, TrackedGovernanceProposal},
         nodes::Node,
         planner::observed::ObservedCluster,
         state::KernelState,
@@ -31,8 +31,8 @@ pub(crate) fn nodes_at_head(
         let (received_at, beat) = node.volatile.last_heartbeat.as_ref()?;
         let is_at_head = state.rules.is_recent(*received_at, now)
             && node.volatile.caught_up_since.is_some()
-            && beat.unfit.is_none()
-            && beat.peers > 0;
+            && beat.unfit_reason.is_none()
+            && beat.peer_count > 0;
 
         let is_relevant =
             is_at_head && state.is_trusted(&node.record) && node.record.leaving.is_none();
@@ -51,7 +51,7 @@ pub(crate) fn lagging_nodes(state: &KernelState, now: Now) -> Vec<NodeId> {
         .map(|proposal| proposal.signed.record.hash(&chain.document.chain()));
 
     let is_lagging = |beat: &Heartbeat| {
-        let reported_hash = beat.proposal.as_ref().map(|proposal| proposal.record);
+        let reported_hash = beat.proposal.as_ref().map(|proposal| proposal.record_hash);
         let lacks_proposal = open_proposal_hash.is_some() && reported_hash != open_proposal_hash;
         beat.epoch < chain.validators.epoch() || lacks_proposal
     };
@@ -63,8 +63,8 @@ pub(crate) fn lagging_nodes(state: &KernelState, now: Now) -> Vec<NodeId> {
 
 /// Returns whether a proposal was superseded, but has not expired, so that a block could still
 /// carry it.
-pub(crate) fn is_withdrawing(proposal: &TrackedProposal<'_>, head: Height) -> bool {
-    proposal.outcome == ProposalOutcome::Superseded
+pub(crate) fn is_withdrawing(proposal: &TrackedGovernanceProposal<'_>, head: Height) -> bool {
+    proposal.outcome == GovernanceProposalOutcome::Superseded
         && *proposal.change != ProposedChange::WITHDRAWAL
         && proposal.signed.record.expiry_height > Some(head)
 }
@@ -77,7 +77,7 @@ pub(crate) fn follow_up(
     now: Now,
 ) -> Option<Result<SeatChange, CallRefusal>> {
     let chain = state.membership.chain()?;
-    if chain.pending.is_some() {
+    if chain.pending_epoch_record.is_some() {
         return None;
     }
     let newest = chain.proposals().next()?;
@@ -85,7 +85,7 @@ pub(crate) fn follow_up(
     let change = match (newest.outcome, newest.change) {
         // An earlier proposal that the expired one superseded could now still get into a block.
         // A withdrawal prevents that.
-        (ProposalOutcome::Expired, _) => {
+        (GovernanceProposalOutcome::Expired, _) => {
             let head = state.head(now);
             let may_earlier_return = chain
                 .proposals()
@@ -99,7 +99,7 @@ pub(crate) fn follow_up(
         }
 
         // A displaced proposal is not repeated once the chain has reached its expiry height.
-        (ProposalOutcome::Displaced(_), _)
+        (GovernanceProposalOutcome::Displaced(_), _)
             if newest.signed.record.expiry_height <= Some(state.head(now)) =>
         {
             return None;
@@ -107,34 +107,37 @@ pub(crate) fn follow_up(
 
         // The withdrawal came too late, and a block carried another record. If that record has
         // scheduled parameters or a fork, cancel them.
-        (ProposalOutcome::Displaced(carried), ProposedChange::Params(ParamsChange::Withdraw)) => {
-            match carried.kind {
-                RecordKind::Params(ParamsChange::Set(_)) => SeatChange::Params {
-                    change: state.params(chain).cancellation(),
-                },
-                RecordKind::Fork(ForkChange::Activate(_)) => SeatChange::Fork {
-                    change: ForkChange::Cancel,
-                },
-                _ => return None,
-            }
-        }
+        (
+            GovernanceProposalOutcome::Displaced(carried),
+            ProposedChange::Params(ParamsChange::Withdraw),
+        ) => match carried.kind {
+            RecordKind::Params(ParamsChange::Set(_)) => SeatChange::Params {
+                change: state.params(chain).cancellation(),
+            },
+            RecordKind::Fork(ForkChange::Activate(_)) => SeatChange::Fork {
+                change: ForkChange::Cancel,
+            },
+            _ => return None,
+        },
 
         // Any other displaced proposal is repeated.
-        (ProposalOutcome::Displaced(_), ProposedChange::Params(change)) => SeatChange::Params {
-            change: change.clone(),
-        },
-        (ProposalOutcome::Displaced(_), &ProposedChange::Fork(change)) => {
+        (GovernanceProposalOutcome::Displaced(_), ProposedChange::Params(change)) => {
+            SeatChange::Params {
+                change: change.clone(),
+            }
+        }
+        (GovernanceProposalOutcome::Displaced(_), &ProposedChange::Fork(change)) => {
             SeatChange::Fork { change }
         }
-        (ProposalOutcome::Displaced(_), ProposedChange::Owners { .. }) => {
+        (GovernanceProposalOutcome::Displaced(_), ProposedChange::Owners { .. }) => {
             // The roster is built here only to check that the proposal is still possible.
-            let builder = RosterBuilder {
+            let builder = ProposedValidatorsBuilder {
                 state,
                 chain,
                 observed,
             };
             return Some(builder.reissue(&newest).map(|_| SeatChange::Reissued {
-                voided: newest.epoch(),
+                voided_epoch: newest.epoch(),
             }));
         }
 

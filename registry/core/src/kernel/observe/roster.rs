@@ -6,8 +6,8 @@
 use axolotl_common::{
     FaultModel, Member, PublicKey,
     owners::{
-        Charter, Founder, MAX_BARRED, OwnedSeat, Owner, OwnerFault, OwnerName, Ownership, Share,
-        Tenure, placeholder,
+        FoundingOwner, MAX_BARRED, OwnedSeat, Owner, OwnerFault, OwnerName, OwnerSeatShare,
+        OwnersCharter, Ownership, SeatEntitlement, placeholder,
     },
     proposal::ProposedChange,
     registry_api::OwnerChange,
@@ -16,33 +16,33 @@ use axolotl_common::{
 use super::{access, rule_changes::outdated_validators};
 use crate::{
     kernel::{
-        membership::{chain::TrackedChain, proposals::TrackedProposal},
+        membership::{chain::TrackedChain, proposals::TrackedGovernanceProposal},
         planner::observed::{CandidateStage, ObservedCluster},
         state::KernelState,
     },
-    types::{owner_refusal::OwnerRefusal, refusal::CallRefusal},
+    types::{owner_refusal::OwnershipCallRefusal, refusal::CallRefusal},
 };
 
 /// Returns the shares and the fault model that result from applying `change` to `ownership`.
 pub(crate) fn requested_shares(
     ownership: &Ownership,
     change: &OwnerChange,
-) -> Result<(Vec<Share>, Option<FaultModel>), OwnerRefusal> {
+) -> Result<(Vec<OwnerSeatShare>, Option<FaultModel>), OwnershipCallRefusal> {
     let mut shares = ownership.shares();
     let mut fault_model = ownership.fault_model();
 
     match change {
-        OwnerChange::Init { .. } => return Err(OwnerRefusal::Owned),
+        OwnerChange::Init { .. } => return Err(OwnershipCallRefusal::Owned),
         OwnerChange::Withdraw => {}
         OwnerChange::Add { name, key, seats } => {
             if ownership.owner(name).is_some() {
                 let owner = name.clone();
                 return Err(OwnerFault::Shared { owner }.into());
             }
-            shares.push(Share {
+            shares.push(OwnerSeatShare {
                 name: name.clone(),
                 key: *key,
-                seats: usize::from(*seats),
+                seat_count: usize::from(*seats),
             });
         }
         OwnerChange::Remove { name } => {
@@ -52,16 +52,16 @@ pub(crate) fn requested_shares(
         }
         OwnerChange::SetKey { name, key } => share_of(&mut shares, name)?.key = *key,
         OwnerChange::SetSeats { name, seats } => {
-            share_of(&mut shares, name)?.seats = usize::from(*seats);
+            share_of(&mut shares, name)?.seat_count = usize::from(*seats);
         }
         OwnerChange::Move { from, to } => {
             let giver = share_of(&mut shares, from)?;
-            if giver.seats == 0 {
+            if giver.seat_count == 0 {
                 let owner = from.clone();
-                return Err(OwnerRefusal::NoSeat { owner });
+                return Err(OwnershipCallRefusal::NoSeat { owner });
             }
-            giver.seats -= 1;
-            share_of(&mut shares, to)?.seats += 1;
+            giver.seat_count -= 1;
+            share_of(&mut shares, to)?.seat_count += 1;
         }
         OwnerChange::SetFaultModel { model } => fault_model = Some(*model),
     }
@@ -70,17 +70,20 @@ pub(crate) fn requested_shares(
     Ok((shares, fault_model))
 }
 
-fn share_of<'a>(shares: &'a mut [Share], name: &OwnerName) -> Result<&'a mut Share, OwnerRefusal> {
+fn share_of<'a>(
+    shares: &'a mut [OwnerSeatShare],
+    name: &OwnerName,
+) -> Result<&'a mut OwnerSeatShare, OwnershipCallRefusal> {
     shares
         .iter_mut()
         .find(|share| share.name == *name)
-        .ok_or_else(|| OwnerRefusal::NoSuchOwner {
+        .ok_or_else(|| OwnershipCallRefusal::NoSuchOwner {
             owner: name.clone(),
         })
 }
 
 /// A seat of the next epoch.
-struct NextSeat {
+struct NextEpochSeat {
     seat: OwnedSeat,
     /// The member that keeps the seat; `None` for a new seat.
     member: Option<Member>,
@@ -88,17 +91,17 @@ struct NextSeat {
 }
 
 /// Adds or removes seats of one owner until they match its share.
-fn resize_to_share(seats: &mut Vec<NextSeat>, share: &Share) {
+fn resize_to_share(seats: &mut Vec<NextEpochSeat>, share: &OwnerSeatShare) {
     let current_count = seats
         .iter()
         .filter(|next| next.seat.owner == share.name)
         .count();
 
-    for _ in current_count..share.seats {
-        seats.push(NextSeat {
+    for _ in current_count..share.seat_count {
+        seats.push(NextEpochSeat {
             seat: OwnedSeat {
                 owner: share.name.clone(),
-                tenure: Tenure::Vacant,
+                tenure: SeatEntitlement::Vacant,
             },
             member: None,
             is_voting: false,
@@ -106,7 +109,7 @@ fn resize_to_share(seats: &mut Vec<NextSeat>, share: &Share) {
     }
 
     // Remove the seats whose validator does not vote first, and among equals the last in the list.
-    for _ in share.seats..current_count {
+    for _ in share.seat_count..current_count {
         let seat_to_remove = seats
             .iter()
             .enumerate()
@@ -119,29 +122,32 @@ fn resize_to_share(seats: &mut Vec<NextSeat>, share: &Share) {
 }
 
 /// Builds the members and the ownership of a proposal from the cluster as it is now.
-pub(crate) struct RosterBuilder<'a> {
+pub(crate) struct ProposedValidatorsBuilder<'a> {
     pub(crate) state: &'a KernelState,
     pub(crate) chain: &'a TrackedChain,
     pub(crate) observed: &'a ObservedCluster,
 }
 
-impl RosterBuilder<'_> {
+impl ProposedValidatorsBuilder<'_> {
     /// Returns the roster that gives a running chain its first owners. It has a charter if the
     /// releases of all validators support one.
     pub(crate) fn with_first_owners(
         &self,
-        founders: &[Founder],
-    ) -> Result<(Vec<Member>, Ownership), OwnerRefusal> {
-        let nodes = outdated_validators(self.state, self.chain, |versions| !versions.owners);
+        founders: &[FoundingOwner],
+    ) -> Result<(Vec<Member>, Ownership), OwnershipCallRefusal> {
+        let nodes =
+            outdated_validators(self.state, self.chain, |versions| !versions.supports_owners);
         if !nodes.is_empty() {
-            return Err(OwnerRefusal::Unsupported { nodes });
+            return Err(OwnershipCallRefusal::Unsupported {
+                validators_lacking_support: nodes,
+            });
         }
 
         let members = self.chain.validators.members();
         let supports_charter = self.check_charter_support().is_ok();
         let ownership = Ownership {
-            charter: supports_charter.then(Charter::default),
-            ..Founder::ownership(founders, members)?
+            charter: supports_charter.then(OwnersCharter::default),
+            ..FoundingOwner::ownership(founders, members)?
         };
         Ok((members.to_vec(), ownership))
     }
@@ -149,14 +155,14 @@ impl RosterBuilder<'_> {
     /// Returns the roster that repeats a proposal which another record has voided.
     pub(crate) fn reissue(
         &self,
-        voided: &TrackedProposal<'_>,
+        voided: &TrackedGovernanceProposal<'_>,
     ) -> Result<(Vec<Member>, Ownership), CallRefusal> {
         let proposed = voided
             .signed
             .record
             .ownership
             .as_deref()
-            .ok_or(OwnerRefusal::NoOwners)?;
+            .ok_or(OwnershipCallRefusal::NoOwners)?;
 
         if let Some(current) = self.chain.validators.ownership() {
             let fault_model = proposed.fault_model().or(current.fault_model());
@@ -166,7 +172,9 @@ impl RosterBuilder<'_> {
         // The voided proposal introduced the first owners. Its ownership can still fit the current
         // members, because a replacement keeps the position of its seat in the list.
         let members = self.chain.validators.members();
-        proposed.check(members).map_err(OwnerRefusal::from)?;
+        proposed
+            .check(members)
+            .map_err(OwnershipCallRefusal::from)?;
         Ok((members.to_vec(), proposed.clone()))
     }
 
@@ -174,7 +182,7 @@ impl RosterBuilder<'_> {
     pub(crate) fn with_shares(
         &self,
         old: &Ownership,
-        shares: &[Share],
+        shares: &[OwnerSeatShare],
         fault_model: Option<FaultModel>,
     ) -> Result<(Vec<Member>, Ownership), CallRefusal> {
         let introduces_charter = old.charter.is_none() && fault_model.is_some();
@@ -185,13 +193,13 @@ impl RosterBuilder<'_> {
         // The limits apply only if the number of seats changes.
         let seats = self.seats_for_shares(old, shares);
         let seat_count = seats.len();
-        let min = self.state.rules.min_nodes;
-        let max = self.state.rules.max_nodes;
+        let min = self.state.rules.min_validators;
+        let max = self.state.rules.max_validators;
         if seat_count != old.seats.len() && !(min..=max).contains(&seat_count) {
             return Err(CallRefusal::Limits {
-                target: seat_count,
-                min,
-                max,
+                requested_validators: seat_count,
+                min_validators: min,
+                max_validators: max,
             });
         }
 
@@ -201,39 +209,43 @@ impl RosterBuilder<'_> {
                 .map(|share| self.owner_for_share(old, share))
                 .collect::<Result<_, _>>()?,
             seats: Vec::new(),
-            charter: fault_model.map(|fault_model| Charter {
+            charter: fault_model.map(|fault_model| OwnersCharter {
                 fault_model,
                 ..old.charter.clone().unwrap_or_default()
             }),
         };
         next.check_quorum(self.observed.quorum_rule)
-            .map_err(OwnerRefusal::from)?;
+            .map_err(OwnershipCallRefusal::from)?;
 
         let (members, voting) = self.fill_seats(seats, &mut next);
         self.bar_leavers(old, &members, &mut next);
 
         if ProposedChange::from(&next) == ProposedChange::from(old) {
-            return Err(OwnerRefusal::Unchanged.into());
+            return Err(OwnershipCallRefusal::Unchanged.into());
         }
 
         // New seats may be vacant, so the new set could lack a quorum from its first block.
         let quorum = self.observed.quorum_rule.quorum(seat_count);
         if voting < quorum {
-            return Err(OwnerRefusal::Quorum { voting, quorum }.into());
+            return Err(OwnershipCallRefusal::Quorum {
+                voting_new_validators: voting,
+                quorum,
+            }
+            .into());
         }
         Ok((members, next))
     }
 
     /// Returns the current seats of the owners who stay, with seats added or removed to match
     /// `shares`.
-    fn seats_for_shares(&self, old: &Ownership, shares: &[Share]) -> Vec<NextSeat> {
-        let mut seats: Vec<NextSeat> = old
+    fn seats_for_shares(&self, old: &Ownership, shares: &[OwnerSeatShare]) -> Vec<NextEpochSeat> {
+        let mut seats: Vec<NextEpochSeat> = old
             .for_next_epoch()
             .seats
             .into_iter()
             .zip(&self.observed.seats)
             .filter(|(seat, _)| shares.iter().any(|share| share.name == seat.owner))
-            .map(|(seat, observed_seat)| NextSeat {
+            .map(|(seat, observed_seat)| NextEpochSeat {
                 seat,
                 member: Some(observed_seat.member.clone()),
                 is_voting: observed_seat.condition.is_voting(),
@@ -247,17 +259,25 @@ impl RosterBuilder<'_> {
     }
 
     /// Checks that the releases of all validators support charters.
-    fn check_charter_support(&self) -> Result<(), OwnerRefusal> {
-        let nodes = outdated_validators(self.state, self.chain, |versions| !versions.charter);
+    fn check_charter_support(&self) -> Result<(), OwnershipCallRefusal> {
+        let nodes = outdated_validators(self.state, self.chain, |versions| {
+            !versions.supports_charter
+        });
         if nodes.is_empty() {
             Ok(())
         } else {
-            Err(OwnerRefusal::Unsupported { nodes })
+            Err(OwnershipCallRefusal::Unsupported {
+                validators_lacking_support: nodes,
+            })
         }
     }
 
     /// Returns the owner of a share. An owner key that is already in use keeps its revocations.
-    fn owner_for_share(&self, old: &Ownership, share: &Share) -> Result<Owner, OwnerRefusal> {
+    fn owner_for_share(
+        &self,
+        old: &Ownership,
+        share: &OwnerSeatShare,
+    ) -> Result<Owner, OwnershipCallRefusal> {
         if let Some(existing) = old.owner_with_key(&share.key) {
             return Ok(Owner {
                 name: share.name.clone(),
@@ -269,12 +289,12 @@ impl RosterBuilder<'_> {
         // revoked nodes would become valid again.
         let had_revocations = self
             .chain
-            .records
+            .epoch_records
             .values()
             .filter_map(|signed| signed.record.ownership.as_ref()?.owner_with_key(&share.key))
-            .any(|former| !former.revoked.is_empty());
+            .any(|former| !former.node_revocations.is_empty());
         if had_revocations {
-            return Err(OwnerRefusal::KeyReused);
+            return Err(OwnershipCallRefusal::KeyReused);
         }
 
         Ok(Owner::new(share.name.clone(), share.key))
@@ -282,7 +302,7 @@ impl RosterBuilder<'_> {
 
     /// Appends `seats` to `next`, and gives each new seat to a ready spare of its owner or leaves
     /// it vacant. Returns the members, and how many of them would vote.
-    fn fill_seats(&self, seats: Vec<NextSeat>, next: &mut Ownership) -> (Vec<Member>, usize) {
+    fn fill_seats(&self, seats: Vec<NextEpochSeat>, next: &mut Ownership) -> (Vec<Member>, usize) {
         let mut members = Vec::new();
         let mut voting_count = 0;
 
@@ -343,7 +363,11 @@ impl RosterBuilder<'_> {
             .copied()
             .collect();
 
-        let Some(Charter { barred, .. }) = &mut next.charter else {
+        let Some(OwnersCharter {
+            barred_node_keys: barred,
+            ..
+        }) = &mut next.charter
+        else {
             return;
         };
         for key in keys_to_bar {

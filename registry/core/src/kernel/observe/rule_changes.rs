@@ -1,8 +1,8 @@
 //! Checks changes of forks and parameters against the validators and the head.
 
 use axolotl_common::{
-    Fork, ForkActivation, ForkChange, Height, NodeId, ParamsChange, Versions,
-    params::{FixedParams, ParamsFault},
+    Fork, ForkActivation, ForkChange, Height, NodeId, ParamsChange, SupportedVersions,
+    params::{GenesisOnlyParams, ParamsFault},
     registry_api::NodeState,
 };
 
@@ -40,12 +40,18 @@ fn check_forks(
     if let ForkChange::Activate(ForkActivation { fork, height }) = change {
         let nodes = outdated_validators(state, chain, |versions| versions.fork < fork);
         if !nodes.is_empty() {
-            return Err(CallRefusal::ForkUnknown { fork, nodes });
+            return Err(CallRefusal::ForkUnknown {
+                fork,
+                validators_lacking_support: nodes,
+            });
         }
 
         let earliest = earliest_activation(head);
         if height < earliest {
-            return Err(CallRefusal::ForkTooSoon { height, earliest });
+            return Err(CallRefusal::ForkTooSoon {
+                requested_height: height,
+                earliest,
+            });
         }
     }
 
@@ -86,7 +92,11 @@ fn check_params(
     // Apply the change to the schedule as a trial, and discard the result.
     state
         .params(chain)
-        .with_change(change, head.next(), &FixedParams::from(&chain.document))
+        .with_change(
+            change,
+            head.next(),
+            &GenesisOnlyParams::from(&chain.document),
+        )
         .map_err(|fault| CallRefusal::ParamsRefused { fault })?;
     Ok(())
 }
@@ -98,7 +108,8 @@ fn check_releases_support(
     change: &ParamsChange,
     now: Now,
 ) -> Result<(), CallRefusal> {
-    let is_too_old = |versions: &Versions| versions.params < change.version();
+    let is_too_old =
+        |versions: &SupportedVersions| versions.newest_params_version < change.version();
     let mut nodes = outdated_validators(state, chain, is_too_old);
 
     // Short signatures also concern nodes without a seat. After the change, a spare of an earlier
@@ -129,7 +140,9 @@ fn check_releases_support(
         && chain.ownerships().next().is_none();
     let needs_support = withdraws_fork || change.request().is_some();
     if needs_support && !nodes.is_empty() {
-        return Err(CallRefusal::ParamsUnknown { nodes });
+        return Err(CallRefusal::ParamsUnknown {
+            validators_lacking_support: nodes,
+        });
     }
     Ok(())
 }
@@ -143,7 +156,10 @@ fn check_params_height(
 ) -> Result<(), CallRefusal> {
     let earliest = earliest_activation(head);
     if height < earliest {
-        return Err(CallRefusal::ParamsTooSoon { height, earliest });
+        return Err(CallRefusal::ParamsTooSoon {
+            requested_height: height,
+            earliest,
+        });
     }
 
     // A record expires at the height that it names. If it expired before the waiting record that it
@@ -153,9 +169,12 @@ fn check_params_height(
         .and_then(|(record, _)| record.expiry_height);
     if let Some(earliest) = replaced_expiry
         && height < earliest
-        && !outdated_validators(state, chain, |versions| !versions.charter).is_empty()
+        && !outdated_validators(state, chain, |versions| !versions.supports_charter).is_empty()
     {
-        return Err(CallRefusal::ParamsTooSoon { height, earliest });
+        return Err(CallRefusal::ParamsTooSoon {
+            requested_height: height,
+            earliest,
+        });
     }
     Ok(())
 }
@@ -164,7 +183,7 @@ fn check_params_height(
 pub(crate) fn outdated_validators(
     state: &KernelState,
     chain: &TrackedChain,
-    is_too_old: impl Fn(&Versions) -> bool,
+    is_too_old: impl Fn(&SupportedVersions) -> bool,
 ) -> Vec<NodeId> {
     chain
         .validators

@@ -79,8 +79,8 @@ pub(crate) fn observe_seat(
         .is_some_and(|(_, beat)| beat.voting);
 
     Seat {
-        number: match node {
-            Some(node) => node.record.number,
+        node_number: match node {
+            Some(node) => node.record.node_number,
             None => member.node_id.number().unwrap_or_default(),
         },
         zone: node.and_then(|node| state.failure_domain(&node.record)),
@@ -89,7 +89,7 @@ pub(crate) fn observe_seat(
         last_seen_at: last_seen,
         has_recent_report: is_report_recent,
         is_catching_up: lost_votes.is_none() && is_syncing && reports_voting,
-        lost_votes,
+        undelivered_votes: lost_votes,
         is_instance_running: managed.map(ManagedNode::is_running),
         instance: managed.map(|managed| managed.record.label.clone()),
         member: member.clone(),
@@ -166,7 +166,7 @@ fn condition_of_node(
         return undated_failure(why, false);
     }
     let reports_in_time = matches!(verdict.state, NodeState::Healthy | NodeState::Syncing);
-    if reports_in_time && let Some(unfit) = heartbeat.and_then(|beat| beat.unfit.as_ref()) {
+    if reports_in_time && let Some(unfit) = heartbeat.and_then(|beat| beat.unfit_reason.as_ref()) {
         return undated_failure(NodeStateReason::Unfit { why: unfit.clone() }, false);
     }
     if state.conduct.equivocations().contains_key(key) {
@@ -216,7 +216,7 @@ fn condition_of_node(
             // `is_isolated` checks whether the other validators still report.
             _ => undated_failure(NodeStateReason::HeartbeatOverdue, false),
         },
-        _ => waiting(why, verdict.deadline),
+        _ => waiting(why, verdict.reevaluate_at),
     }
 }
 
@@ -239,7 +239,10 @@ fn condition_while_down(
 }
 
 fn waiting(why: NodeStateReason, until: Option<Now>) -> ValidatorCondition {
-    ValidatorCondition::Waiting { why, until }
+    ValidatorCondition::Waiting {
+        why,
+        reevaluate_at: until,
+    }
 }
 
 fn failure(why: NodeStateReason, since: Now, is_voting: bool) -> ValidatorCondition {

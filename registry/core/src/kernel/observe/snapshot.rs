@@ -16,19 +16,19 @@ use crate::{
         membership::chain::TrackedChain,
         nodes::liveness::LivenessVerdicts,
         planner::{
-            desired::{DesiredCluster, DesiredState},
+            desired::{DesiredCluster, DesiredNodeState},
             observed::{
-                CandidateStage, GenesisFormation, ObservedCluster, ObservedInstance, PendingChange,
-                Seat, ValidatorCondition,
+                CandidateStage, GenesisFormation, ObservedCluster, ObservedInstance,
+                PendingEpochChange, Seat, ValidatorCondition,
             },
             placement,
         },
-        recovery::{ClusterView, NodeView},
+        recovery::{RecoveryClusterView, RecoveryNodeView},
         state::KernelState,
     },
     types::{
         node::DepartureKind,
-        reason::{DeliberateStop, Fence, NodeStateReason, RemovalReason},
+        reason::{DeliberateStop, NodeStateReason, RegistryFenceReason, RemovalReason},
         rights::SeatApproval,
     },
 };
@@ -48,9 +48,9 @@ pub(crate) fn desired(state: &KernelState) -> DesiredCluster {
 }
 
 /// Returns the desired state of one managed node.
-fn desired_state_of(state: &KernelState, managed: &ManagedNode) -> DesiredState {
+fn desired_state_of(state: &KernelState, managed: &ManagedNode) -> DesiredNodeState {
     if let Some(why) = managed.record.removing {
-        return DesiredState::Removed(why);
+        return DesiredNodeState::Removed(why);
     }
 
     // A validator that the operator has deleted is removed only once it has lost its seat.
@@ -59,20 +59,24 @@ fn desired_state_of(state: &KernelState, managed: &ManagedNode) -> DesiredState 
     let has_seat =
         node.is_some_and(|node| state.membership.has_or_gets_seat(&node.record.public_key));
     if leaving == Some(DepartureKind::Delete) && !has_seat {
-        return DesiredState::Removed(RemovalReason::Deleted);
+        return DesiredNodeState::Removed(RemovalReason::Deleted);
     }
 
     match managed.record.stopped {
-        Some(DeliberateStop::Drained) => DesiredState::Drained,
-        Some(_) if leaving == Some(DepartureKind::Drain) => DesiredState::Drained,
-        Some(stop) => DesiredState::Stopped(stop),
-        None => DesiredState::Run,
+        Some(DeliberateStop::Drained) => DesiredNodeState::Drained,
+        Some(_) if leaving == Some(DepartureKind::Drain) => DesiredNodeState::Drained,
+        Some(stop) => DesiredNodeState::Stopped(stop),
+        None => DesiredNodeState::Run,
     }
 }
 
 /// Returns the observed state of the cluster. `fence` is the reason why the registry must not act,
 /// if there is one.
-pub(crate) fn observe(state: &KernelState, now: Now, fence: Option<Fence>) -> ObservedCluster {
+pub(crate) fn observe(
+    state: &KernelState,
+    now: Now,
+    fence: Option<RegistryFenceReason>,
+) -> ObservedCluster {
     let verdicts = state.liveness_verdicts(now);
     let chain = state.membership.chain();
     let rule = chain.map_or_else(QuorumRule::default, |chain| chain.validators.rule());
@@ -87,7 +91,7 @@ pub(crate) fn observe(state: &KernelState, now: Now, fence: Option<Fence>) -> Ob
     );
 
     let mut observed = ObservedCluster {
-        runs_nodes: state.fleet.runs_nodes(),
+        runtime_starts_nodes: state.fleet.runs_nodes(),
         inhibitors: inhibitors::inhibitors(state, fence, now),
         genesis_formation: chain.is_none().then(|| formation_progress(state)),
         quorum_rule: rule,
@@ -108,13 +112,13 @@ pub(crate) fn observe(state: &KernelState, now: Now, fence: Option<Fence>) -> Ob
                 .map(|verdict| verdict.state);
             chain.is_some() && candidates::stage(node, health) == CandidateStage::Ready
         }),
-        dismissed_nodes: observed_instances::dismissed_nodes(state, &verdicts),
+        operator_removed_nodes: observed_instances::dismissed_nodes(state, &verdicts),
         living_node_count: candidates::living_node_count(state, &verdicts),
         archive_nodes: state
             .nodes
             .all()
             .iter()
-            .filter(|(_, node)| node.record.archive)
+            .filter(|(_, node)| node.record.is_archive_node)
             .map(|(label, _)| label.clone())
             .collect(),
         restarting_instance: state
@@ -129,12 +133,13 @@ pub(crate) fn observe(state: &KernelState, now: Now, fence: Option<Fence>) -> Ob
 
         // The steps below fill these in.
         cordon: None,
-        swap_deferral: None,
+        undelivered_votes_swap_deferral: None,
         proposal_follow_up: None,
     };
 
-    // The order matters. The cordon excuses some validators, lost votes may then make one fail, and
-    // the last two steps depend on the final conditions of the seats.
+    // The order matters. The cordon first marks the validators that are down for maintenance, so
+    // that the review of undelivered votes does not declare one of them failed. The last two steps
+    // read the conditions of the seats as those two have left them.
     cordon::apply(state, &mut observed);
     observed.review_lost_votes(state.conduct.last_swap(), now);
     archives::reserve_seat_for_archive_node(state, &mut observed);
@@ -161,8 +166,8 @@ fn current_seats(state: &KernelState, verdicts: &LivenessVerdicts, now: Now) -> 
 }
 
 /// Returns the signed record that the planner has to wait for, if there is one.
-fn pending_change_of(chain: &TrackedChain, now: Now) -> Option<PendingChange> {
-    let signed = chain.pending.as_ref()?;
+fn pending_change_of(chain: &TrackedChain, now: Now) -> Option<PendingEpochChange> {
+    let signed = chain.pending_epoch_record.as_ref()?;
 
     // A parameter record may wait for days, and must not hold up healing. If another record
     // displaces it, it is signed again.
@@ -171,7 +176,7 @@ fn pending_change_of(chain: &TrackedChain, now: Now) -> Option<PendingChange> {
         return None;
     }
 
-    Some(PendingChange {
+    Some(PendingEpochChange {
         epoch: signed.record.number,
         members: signed.record.members.clone(),
         replaceable_at: chain.replaceable_at(),
@@ -182,8 +187,8 @@ fn pending_change_of(chain: &TrackedChain, now: Now) -> Option<PendingChange> {
 pub(crate) fn recovery_view(
     state: &KernelState,
     now: Now,
-    fence: Option<Fence>,
-) -> Option<ClusterView<'_>> {
+    fence: Option<RegistryFenceReason>,
+) -> Option<RecoveryClusterView<'_>> {
     recovery_view_from(state, &observe(state, now, None), now, fence)
 }
 
@@ -192,16 +197,16 @@ pub(crate) fn recovery_view_from<'a>(
     state: &'a KernelState,
     observed: &ObservedCluster,
     now: Now,
-    fence: Option<Fence>,
-) -> Option<ClusterView<'a>> {
+    fence: Option<RegistryFenceReason>,
+) -> Option<RecoveryClusterView<'a>> {
     let chain = state.membership.chain()?;
 
     // A shutdown or the registry's own isolation looks like a lost quorum, and must not start a
     // recovery.
     let fence = if state.fleet.is_shut_down() {
-        Some(Fence::ShuttingDown)
+        Some(RegistryFenceReason::ShuttingDown)
     } else if observed.is_registry_isolated(now) {
-        Some(Fence::CutOff)
+        Some(RegistryFenceReason::CutOff)
     } else {
         fence
     };
@@ -220,8 +225,8 @@ pub(crate) fn recovery_view_from<'a>(
         .iter()
         .any(|candidate| candidate.stage != CandidateStage::Ready);
 
-    Some(ClusterView {
-        unfit_validators: observed
+    Some(RecoveryClusterView {
+        validators_unfit_to_vote: observed
             .seats
             .iter()
             .filter(is_unfit)
@@ -230,11 +235,11 @@ pub(crate) fn recovery_view_from<'a>(
         frontier: frontier::highest(state),
         epochs: chain.epochs(),
         nodes: nodes_for_recovery(state, observed, now),
-        fault_model: state.rules.recovery_trust,
+        fault_model: state.rules.survivor_fault_model,
         platform: state.rules.platform,
         endorsements: state.endorsements.clone(),
         exits_prove_quorum_loss: exits::is_quorum_loss_proven(state, now),
-        awaits_restarts: exits::awaits_restarts(state, &observed.seats, now),
+        awaits_validator_restarts: exits::awaits_restarts(state, &observed.seats, now),
         awaits_heartbeats: awaits_first_heartbeats(state, observed, now),
         expects_replacements: can_add_nodes(observed) || has_unready_candidate,
         fence,
@@ -246,13 +251,13 @@ fn nodes_for_recovery(
     state: &KernelState,
     observed: &ObservedCluster,
     now: Now,
-) -> BTreeMap<PublicKey, NodeView> {
+) -> BTreeMap<PublicKey, RecoveryNodeView> {
     let verdicts = state.liveness_verdicts(now);
 
     let mut nodes = BTreeMap::new();
     for (label, node) in state.nodes.all() {
         let heartbeat = node.volatile.last_heartbeat.as_ref().map(|(_, beat)| beat);
-        let is_unfit = heartbeat.is_some_and(|beat| beat.unfit.is_some());
+        let is_unfit = heartbeat.is_some_and(|beat| beat.unfit_reason.is_some());
         if is_unfit || node.record.superseded_by.is_some() {
             continue;
         }
@@ -274,13 +279,13 @@ fn nodes_for_recovery(
             .iter()
             .find(|candidate| candidate.label == *label);
 
-        let node_view = NodeView {
+        let node_view = RecoveryNodeView {
             member: node.record.as_member(),
-            control_stream_id: node.volatile.stream_number,
+            control_stream_id: node.volatile.control_stream_number,
             has_recent_heartbeat: has_confirmed_data && was_seen_recently,
             is_expected_to_vote: is_alive || state.is_in_planned_restart(&node.record, now),
-            is_candidate: candidate.is_some_and(|candidate| candidate.member.is_some()),
-            is_revoked: node.record.approval == SeatApproval::Revoked,
+            is_validator_candidate: candidate.is_some_and(|candidate| candidate.member.is_some()),
+            is_seat_approval_revoked: node.record.approval == SeatApproval::Revoked,
             is_caught_up: candidate
                 .is_some_and(|candidate| candidate.stage == CandidateStage::Ready),
             height: heartbeat.map_or(state.membership.origin().height(), |beat| beat.height),
@@ -326,7 +331,7 @@ fn awaits_first_heartbeats(state: &KernelState, observed: &ObservedCluster, now:
 /// Returns whether the planner adds nodes for empty seats, now or after a back-off.
 fn can_add_nodes(observed: &ObservedCluster) -> bool {
     let is_replacement = true;
-    observed.runs_nodes
+    observed.runtime_starts_nodes
         && observed.owners.is_none()
         && observed.room_for_nodes(is_replacement) > 0
         && !observed.runtime_refuses_new_nodes()

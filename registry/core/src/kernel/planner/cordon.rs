@@ -78,5 +78,9 @@ pub(crate) fn quorum_lack(
     let outside = n.saturating_sub(staying_inside + joining_inside);
     let quorum = observed.quorum_rule.quorum(n);
     let widens_shortfall = outside + shortfall(observed, zone) < quorum;
-    widens_shortfall.then_some(QuorumShortfall::Maintenance { outside, n, quorum })
+    widens_shortfall.then_some(QuorumShortfall::Maintenance {
+        validators_in_other_zones: outside,
+        validator_count: n,
+        quorum,
+    })
 }

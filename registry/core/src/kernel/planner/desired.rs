@@ -8,7 +8,7 @@ use crate::types::reason::{DeliberateStop, RemovalReason};
 
 /// The desired state of one managed node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DesiredState {
+pub enum DesiredNodeState {
     /// The node runs.
     Run,
     /// The node stays stopped.
@@ -27,12 +27,15 @@ pub struct DesiredCluster {
     /// Whether every node is to be stopped.
     pub is_shut_down: bool,
     /// The desired state of each managed node, by label.
-    pub nodes: BTreeMap<NodeId, DesiredState>,
+    pub nodes: BTreeMap<NodeId, DesiredNodeState>,
 }
 
 impl DesiredCluster {
     /// Returns the desired state of a node. A node without an entry is to run.
-    pub fn state_of(&self, label: &NodeId) -> DesiredState {
-        self.nodes.get(label).copied().unwrap_or(DesiredState::Run)
+    pub fn state_of(&self, label: &NodeId) -> DesiredNodeState {
+        self.nodes
+            .get(label)
+            .copied()
+            .unwrap_or(DesiredNodeState::Run)
     }
 }

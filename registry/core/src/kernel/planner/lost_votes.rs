@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{
     Now,
-    kernel::membership::conduct::{LastSwap, SWAP_INTERVAL},
+    kernel::membership::conduct::{LastUndeliveredVotesSwap, SWAP_INTERVAL},
     mutant,
     types::{plan::PlanWaitReason, reason::NodeStateReason},
 };
@@ -48,12 +48,17 @@ const _: () = assert!(SILENT_AFTER.as_secs() < LOST_VOTES_TIMEOUT.as_secs());
 impl ObservedCluster {
     /// Declares the validator whose votes have been lost the longest to be failed, if the rules of
     /// this module allow its replacement. Otherwise records what the replacement waits for.
-    pub(crate) fn review_lost_votes(&mut self, last_swap: Option<&LastSwap>, now: Now) {
+    pub(crate) fn review_lost_votes(
+        &mut self,
+        last_swap: Option<&LastUndeliveredVotesSwap>,
+        now: Now,
+    ) {
         if let Some(last_swap) = last_swap
             && let Some(node) = self.successor_with_lost_votes(last_swap, now)
             && !mutant!(SeriesContinued)
         {
-            self.swap_deferral = Some(PlanWaitReason::SuccessorVotesLost { node });
+            self.undelivered_votes_swap_deferral =
+                Some(PlanWaitReason::SuccessorVotesLost { node });
             return;
         }
 
@@ -64,7 +69,7 @@ impl ObservedCluster {
         if now < replace_at {
             let waiting = ValidatorCondition::Waiting {
                 why: NodeStateReason::VotesMissing,
-                until: Some(replace_at),
+                reevaluate_at: Some(replace_at),
             };
             self.set_condition(index, waiting);
             return;
@@ -87,7 +92,10 @@ impl ObservedCluster {
         }
 
         if let Some(gone) = self.failed_validator_to_replace_first() {
-            self.swap_deferral = Some(PlanWaitReason::FailedValidatorFirst { node, gone });
+            self.undelivered_votes_swap_deferral = Some(PlanWaitReason::FailedValidatorFirst {
+                node,
+                failed_validator: gone,
+            });
             return;
         }
 
@@ -98,7 +106,10 @@ impl ObservedCluster {
             && !mutant!(SwapsUnlimited)
         {
             let minutes = (last.next_swap_allowed_at - now).as_secs().div_ceil(60);
-            self.swap_deferral = Some(PlanWaitReason::SwapPause { node, minutes });
+            self.undelivered_votes_swap_deferral = Some(PlanWaitReason::SwapPause {
+                node,
+                remaining_minutes: minutes,
+            });
             return;
         }
 
@@ -128,7 +139,11 @@ impl ObservedCluster {
             .enumerate()
             .filter(|(_, seat)| only_lacks_votes(seat))
             .filter_map(|(index, seat)| {
-                Some((seat.lost_votes.as_ref()?.detected_at, seat.number, index))
+                Some((
+                    seat.undelivered_votes.as_ref()?.detected_at,
+                    seat.node_number,
+                    index,
+                ))
             })
             .min()?;
         Some((index, silent_since))
@@ -137,7 +152,7 @@ impl ObservedCluster {
     /// Returns whether the loss of a validator's votes is confirmed, and the others are able to
     /// finalise its replacement now.
     fn can_start_swap(&self, seat: &Seat) -> bool {
-        let is_loss_confirmed = seat.lost_votes.as_ref().is_some_and(|silence| {
+        let is_loss_confirmed = seat.undelivered_votes.as_ref().is_some_and(|silence| {
             silence.is_confirmed && silence.missed_heights >= MIN_MISSED_HEIGHTS
         });
         let has_quorum = self.recently_voting_count() >= self.current_quorum();
@@ -167,12 +182,16 @@ impl ObservedCluster {
     ///
     /// The successor keeps its seat, so the newest reports, the quorum and any change under way do
     /// not matter. If they could interrupt the alert, one cause would raise it several times.
-    fn successor_with_lost_votes(&self, last_swap: &LastSwap, now: Now) -> Option<NodeId> {
+    fn successor_with_lost_votes(
+        &self,
+        last_swap: &LastUndeliveredVotesSwap,
+        now: Now,
+    ) -> Option<NodeId> {
         let successor = self
             .seats
             .iter()
             .find(|seat| seat.member.public_key == last_swap.swap.successor)?;
-        let silent_since = successor.lost_votes.as_ref()?.detected_at;
+        let silent_since = successor.undelivered_votes.as_ref()?.detected_at;
 
         let has_lasted_long_enough = now >= replacement_time(silent_since);
         let began_soon_after_swap = silent_since < last_swap.next_swap_allowed_at;

@@ -40,7 +40,7 @@ pub enum ValidatorCondition {
         /// Reason for the condition.
         why: NodeStateReason,
         /// When the condition changes without a new report.
-        until: Option<Now>,
+        reevaluate_at: Option<Now>,
     },
     /// The validator is to be replaced.
     Failed {
@@ -80,7 +80,7 @@ pub struct Seat {
     /// The member as the record names it.
     pub member: Member,
     /// Number of the node.
-    pub number: u64,
+    pub node_number: u64,
     /// Zone of the node, if it is known.
     pub zone: Option<Zone>,
     /// Condition of the validator.
@@ -95,7 +95,7 @@ pub struct Seat {
     pub is_catching_up: bool,
     /// Set when the other members report that they receive no votes from the validator. It is then
     /// not expected to vote, and [`super::lost_votes`] decides when it is replaced.
-    pub lost_votes: Option<VoteSilence>,
+    pub undelivered_votes: Option<VoteSilence>,
     /// Whether the validator's instance runs; `None` if the registry does not manage the node.
     pub is_instance_running: Option<bool>,
     /// Label of the validator's instance, if the registry's runtime runs one.
@@ -123,7 +123,7 @@ pub struct Candidate {
     /// Label of the node.
     pub label: NodeId,
     /// Number of the node.
-    pub number: u64,
+    pub node_number: u64,
     /// The node as a record would name it; `None` before it registered.
     pub member: Option<Member>,
     /// Zone of the node, if it is known.
@@ -144,7 +144,7 @@ pub struct ObservedInstance {
     /// Label of the instance.
     pub label: NodeId,
     /// Number of the node.
-    pub number: u64,
+    pub node_number: u64,
     /// Who created the instance.
     pub origin: InstanceOrigin,
     /// Whether the instance runs.
@@ -154,9 +154,9 @@ pub struct ObservedInstance {
     /// Whether its node has a seat in the epoch in force, or gets one by a signed record.
     pub has_or_gets_seat: bool,
     /// Whether the runtime has no instance, and another tool is to create one.
-    pub is_absent: bool,
+    pub is_missing_from_runtime: bool,
     /// Whether the runtime has the node's data, as far as is known.
-    pub has_data: bool,
+    pub has_node_data: bool,
     /// Why the instance is of no further use and should be removed, if that is so.
     pub removal_reason: Option<RemovalReason>,
     /// Whether the instance is in a crash loop.
@@ -178,7 +178,7 @@ pub struct GenesisFormation {
 
 /// A signed record that no block carries yet.
 #[derive(Clone, Debug)]
-pub struct PendingChange {
+pub struct PendingEpochChange {
     /// The epoch that the record starts.
     pub epoch: Epoch,
     /// The validators that it names.
@@ -193,9 +193,9 @@ pub struct ObservedCluster {
     /// The registry's settings.
     pub rules: ClusterRules,
     /// Whether the registry starts and stops nodes.
-    pub runs_nodes: bool,
+    pub runtime_starts_nodes: bool,
     /// What restricts the registry. Some may have expired, so read them through
-    /// [`super::permits::Permits`].
+    /// [`super::permits::OperationPermits`].
     pub inhibitors: Vec<Inhibitor>,
     /// What the genesis still needs; `None` once it is formed.
     pub genesis_formation: Option<GenesisFormation>,
@@ -204,7 +204,7 @@ pub struct ObservedCluster {
     /// Validators of the epoch in force, in list order; empty before the genesis.
     pub seats: Vec<Seat>,
     /// The newest signed record, if no block carries it yet.
-    pub pending_change: Option<PendingChange>,
+    pub pending_change: Option<PendingEpochChange>,
     /// The record to sign next because the newest proposal was displaced or has expired.
     pub proposal_follow_up: Option<SeatChange>,
     /// The recovery under way. It chooses the members, and the planner only prepares replacements.
@@ -216,11 +216,11 @@ pub struct ObservedCluster {
     /// The instances of all managed nodes.
     pub instances: Vec<ObservedInstance>,
     /// Why a validator whose votes are lost is not replaced now.
-    pub swap_deferral: Option<PlanWaitReason>,
+    pub undelivered_votes_swap_deferral: Option<PlanWaitReason>,
     /// Nodes that have caught up and wait for an operator's approval.
     pub unapproved_nodes: Vec<NodeId>,
     /// Nodes that an operator removed, that have no seat and still run. They are directed to stop.
-    pub dismissed_nodes: Vec<NodeId>,
+    pub operator_removed_nodes: Vec<NodeId>,
     /// Nodes that an operator removed, but that keep running until others have fetched the older
     /// blocks from them.
     pub nodes_serving_history: Vec<NodeId>,
@@ -239,7 +239,7 @@ impl ObservedCluster {
     pub(crate) fn awaits_approval(&self) -> bool {
         self.owners
             .as_ref()
-            .is_some_and(|owners| owners.awaits_approval)
+            .is_some_and(|owners| owners.change_awaits_owner_approval)
     }
 
     /// Returns how many votes finalise a block in the epoch in force.
@@ -330,7 +330,7 @@ pub struct NodeOwners {
     /// Whether owners have revoked nodes that no signed record lists.
     pub has_unrecorded_revocations: bool,
     /// Whether the pending record waits for the owners, which may take days.
-    pub awaits_approval: bool,
+    pub change_awaits_owner_approval: bool,
     /// Whether the owners have appointed this registry, and no record says so yet.
     pub is_appointment_unanchored: bool,
 }
@@ -351,7 +351,7 @@ pub struct Cordon {
     /// Whether its seats are to move to other zones.
     pub moves_seats_out: bool,
     /// Instances that are kept although they are down.
-    pub excused_instances: BTreeSet<NodeId>,
+    pub instances_allowed_down: BTreeSet<NodeId>,
     /// Number of spares that will return with the zone.
     pub excused_spare_count: usize,
 }

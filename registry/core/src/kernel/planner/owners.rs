@@ -42,7 +42,7 @@ pub(super) fn report_waiting_seats(
             })
             .count();
         let Some(spare) = spares_for(observed, seat).nth(spares_taken) else {
-            plan.waiting.push(PlanWaitReason::SeatWaits {
+            plan.wait_reasons.push(PlanWaitReason::SeatWaits {
                 node: seat.member.node_id.clone(),
                 owner: owner.clone(),
             });
@@ -50,7 +50,7 @@ pub(super) fn report_waiting_seats(
         };
 
         if let CandidateStage::NotReady(why) = &spare.stage {
-            plan.waiting.push(PlanWaitReason::Candidate {
+            plan.wait_reasons.push(PlanWaitReason::Candidate {
                 node: spare.label.clone(),
                 why: why.clone(),
             });
@@ -71,7 +71,7 @@ pub(super) fn plan_change(
         if let Some(newcomer) = spares_for(observed, seat).find_map(ready_member) {
             let why = SeatChange::Replaced {
                 node: seat.member.node_id.clone(),
-                by: newcomer.node_id.clone(),
+                successor: newcomer.node_id.clone(),
             };
             propose(
                 observed,

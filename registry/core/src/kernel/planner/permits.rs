@@ -1,4 +1,4 @@
-//! The table of permitted actions: which [`Inhibitor`] refuses which [`Operation`].
+//! The table of permitted actions: which [`Inhibitor`] refuses which [`AutomaticOperation`].
 //!
 //! The planner consults the table before it acts, and the readiness check before it reports that a
 //! failure would be healed, so the two cannot disagree. An inhibitor is *transient* if it arises in
@@ -13,13 +13,13 @@ use strum::{IntoStaticStr, VariantArray, VariantNames};
 use super::{desired::DesiredCluster, observed::ObservedCluster};
 use crate::{
     Now,
-    types::{plan::PlanWaitReason, reason::Fence},
+    types::{plan::PlanWaitReason, reason::RegistryFenceReason},
 };
 
 /// Something that the registry does without being asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "snake_case")]
-pub enum Operation {
+pub enum AutomaticOperation {
     /// Start a node whose data the runtime has.
     Restart,
     /// Start a node that has no data in this runtime.
@@ -68,9 +68,11 @@ pub enum Inhibitor {
     /// Too few validators have called this process, which may run on a copy of the store.
     Contact {
         /// Validators that have called.
-        have: usize,
+        #[serde(rename = "have")]
+        validators_heard_from: usize,
         /// Validators that must call.
-        needed: usize,
+        #[serde(rename = "needed")]
+        required_validators: usize,
     },
     /// The runtime cannot start a new node.
     CannotHeal {
@@ -105,20 +107,20 @@ pub enum Inhibitor {
     /// permitted. The fence provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
-    Unconfirmed(Fence),
+    Unconfirmed(RegistryFenceReason),
     /// This registry must not act at all. The fence provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
-    Fenced(Fence),
+    Fenced(RegistryFenceReason),
 }
 
 impl Inhibitor {
     /// Returns whether this inhibitor refuses an operation.
-    pub fn refuses(&self, operation: Operation) -> bool {
-        use Operation::*;
+    pub fn refuses(&self, operation: AutomaticOperation) -> bool {
+        use AutomaticOperation::*;
         let adds_node = matches!(operation, AddValidator | AddSpare | AddObserver);
         let removes_node = matches!(operation, Remove | RemoveFailed | RemoveSurplus);
-        let is_one_of = |refused: &[Operation]| refused.contains(&operation);
+        let is_one_of = |refused: &[AutomaticOperation]| refused.contains(&operation);
 
         match self {
             Self::ShutDown | Self::Fenced(_) => true,
@@ -178,7 +180,14 @@ impl fmt::Display for Inhibitor {
             Self::RuntimeDown { fault } => write!(f, "the runtime does not respond: {fault}"),
             Self::SignerDown { fault } => write!(f, "nothing can be signed: {fault}"),
             Self::NoRuntime => f.write_str("this registry does not start nodes"),
-            &Self::Contact { have, needed } => PlanWaitReason::Contact { have, needed }.fmt(f),
+            &Self::Contact {
+                validators_heard_from: have,
+                required_validators: needed,
+            } => PlanWaitReason::Contact {
+                validators_heard_from: have,
+                required_validators: needed,
+            }
+            .fmt(f),
             Self::CannotHeal { fault } => write!(f, "the runtime cannot start a node: {fault}"),
             Self::SpawnPause { .. } => PlanWaitReason::SpawnPause.fmt(f),
             Self::GracePeriod { .. } => {
@@ -197,9 +206,9 @@ impl fmt::Display for Inhibitor {
 
 /// The inhibitors that hold at one moment.
 #[derive(Clone, Debug)]
-pub struct Permits(Vec<Inhibitor>);
+pub struct OperationPermits(Vec<Inhibitor>);
 
-impl Permits {
+impl OperationPermits {
     /// Collects the observed inhibitors that have not expired, and those that follow from the rest
     /// of the state.
     pub fn of(desired: &DesiredCluster, observed: &ObservedCluster, now: Now) -> Self {
@@ -207,7 +216,7 @@ impl Permits {
         if desired.is_shut_down {
             inhibitors.push(Inhibitor::ShutDown);
         }
-        if !observed.runs_nodes {
+        if !observed.runtime_starts_nodes {
             inhibitors.push(Inhibitor::NoRuntime);
         }
 
@@ -228,7 +237,9 @@ impl Permits {
         // Isolation is reported as the fence only if no other fence applies.
         let mut permits = Self(inhibitors);
         if permits.fence().is_none() && observed.is_registry_isolated(now) {
-            permits.0.push(Inhibitor::Fenced(Fence::CutOff));
+            permits
+                .0
+                .push(Inhibitor::Fenced(RegistryFenceReason::CutOff));
         }
         permits
     }
@@ -239,7 +250,7 @@ impl Permits {
     }
 
     /// Returns the reason why the registry must not change the validators at all, if there is one.
-    pub fn fence(&self) -> Option<&Fence> {
+    pub fn fence(&self) -> Option<&RegistryFenceReason> {
         self.0.iter().find_map(|inhibitor| match inhibitor {
             Inhibitor::Unconfirmed(fence) | Inhibitor::Fenced(fence) => Some(fence),
             _ => None,
@@ -247,7 +258,7 @@ impl Permits {
     }
 
     /// Returns an inhibitor that refuses an operation, preferring a lasting one to a transient one.
-    pub fn refusal(&self, operation: Operation) -> Option<&Inhibitor> {
+    pub fn refusal(&self, operation: AutomaticOperation) -> Option<&Inhibitor> {
         self.0
             .iter()
             .filter(|inhibitor| inhibitor.refuses(operation))
@@ -255,13 +266,13 @@ impl Permits {
     }
 
     /// Returns why an operation will still be refused once the transient inhibitors have ended.
-    pub fn lasting_refusal(&self, operation: Operation) -> Option<&Inhibitor> {
+    pub fn lasting_refusal(&self, operation: AutomaticOperation) -> Option<&Inhibitor> {
         self.refusal(operation)
             .filter(|inhibitor| !inhibitor.is_transient())
     }
 
     /// Returns whether an operation is permitted now.
-    pub fn allows(&self, operation: Operation) -> bool {
+    pub fn allows(&self, operation: AutomaticOperation) -> bool {
         self.refusal(operation).is_none()
     }
 }

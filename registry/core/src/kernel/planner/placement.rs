@@ -16,7 +16,7 @@ use crate::types::{instance::InstanceOrigin, reason::NodeStateReason};
 
 /// Counts the nodes of one zone.
 #[derive(Clone, Copy, Debug, Default)]
-struct ZoneTally {
+struct ZoneNodeCounts {
     /// Validators that keep their seat.
     staying_validators: usize,
     /// Validators that lose their seat.
@@ -32,9 +32,9 @@ struct ZoneTally {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ZoneRank {
     /// Whether every node of the zone has gone silent, so that the whole zone may be down.
-    is_silent: bool,
+    all_nodes_silent: bool,
     /// Whether the zone already holds as many validators as may fail at once.
-    is_full: bool,
+    is_at_validator_limit: bool,
     /// Whether the zone has a successor for every validator that it loses.
     has_all_successors: bool,
     /// Validators that stay in the zone, plus the nodes that are expected to take a seat there.
@@ -45,7 +45,7 @@ pub struct ZoneRank {
 #[derive(Clone, Debug)]
 pub struct ZoneOccupancy<'a> {
     /// The key `None` collects the nodes whose zone is unknown.
-    zones: BTreeMap<Option<&'a Zone>, ZoneTally>,
+    zones: BTreeMap<Option<&'a Zone>, ZoneNodeCounts>,
     /// Validators that may fail at the same time.
     tolerated_failures: usize,
 }
@@ -54,7 +54,7 @@ impl<'a> ZoneOccupancy<'a> {
     /// Counts the validators in each zone. The tolerated failures are those of the current set, or
     /// of a set of `desired_validators` if that is larger.
     pub fn of(seats: &'a [Seat], rule: QuorumRule, desired_validators: usize) -> Self {
-        let mut zones = BTreeMap::<Option<&Zone>, ZoneTally>::new();
+        let mut zones = BTreeMap::<Option<&Zone>, ZoneNodeCounts>::new();
         for seat in seats {
             let tally = zones.entry(seat.zone.as_ref()).or_default();
             match &seat.condition {
@@ -97,10 +97,10 @@ impl<'a> ZoneOccupancy<'a> {
         let tally = self.zones.get(&zone).copied().unwrap_or_default();
         let expected_validators = tally.staying_validators + tally.incoming_nodes;
         ZoneRank {
-            is_silent: expected_validators == 0
+            all_nodes_silent: expected_validators == 0
                 && tally.outgoing_validators > 0
                 && tally.silent_validators == tally.outgoing_validators,
-            is_full: expected_validators >= self.tolerated_failures,
+            is_at_validator_limit: expected_validators >= self.tolerated_failures,
             has_all_successors: tally.outgoing_validators <= tally.incoming_nodes,
             expected_validators,
         }
@@ -136,7 +136,7 @@ pub fn sort_candidates(
                 .instance
                 .as_ref()
                 .is_some_and(is_created_by_registry);
-            (is_not_ready, zone_rank, is_removable, candidate.number)
+            (is_not_ready, zone_rank, is_removable, candidate.node_number)
         });
 
         let chosen_zone = candidates[index]

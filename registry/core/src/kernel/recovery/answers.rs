@@ -9,15 +9,15 @@ use axolotl_common::{
     Epoch, EpochRecord, NodeId, PublicKey, SignedRecord, ValidatorSet,
     membership::leaves_room_for_recovery,
     recovery::{
-        Acknowledgement, Ballot, Handover, RegistryStart, SignedStatement, Statement,
-        StatementError,
+        Ballot, DraftAcknowledgement, EpochHandover, RegistryStart, SealStatement,
+        SealStatementError, SignedSealStatement,
     },
     registry_api::{Notice, RecoveryAnswer, SealPreview, StagedDraft},
 };
 
 use super::{
     KnownEpochs, MAX_ANSWERING_NODES,
-    reported::{StatedPosition, is_oversized},
+    reported::{ReportedHeadAndLock, is_oversized},
 };
 use crate::{Now, mutant, types::recovery_state::DurableRecoveryState};
 
@@ -25,7 +25,7 @@ use crate::{Now, mutant, types::recovery_state::DurableRecoveryState};
 #[derive(Clone, Debug, Default)]
 pub(super) struct AnswersOfNode {
     /// The newest registry start that the node has accepted.
-    pub(super) accepted_start: Option<RegistryStart>,
+    pub(super) accepted_registry_start: Option<RegistryStart>,
     /// Generation of the authority key under which the node accepted that start.
     pub(super) authority_generation: u64,
     /// The highest ballot that the node has answered. The node rejects lower ones.
@@ -33,25 +33,25 @@ pub(super) struct AnswersOfNode {
     /// The highest epoch that the node has sealed.
     pub(super) sealed_epoch: Option<Epoch>,
     /// Epoch number of the draft that the node has staged.
-    pub(super) staged_epoch: Option<Epoch>,
+    pub(super) staged_draft_epoch: Option<Epoch>,
     /// The draft itself, kept only if a record named the node as a validator when it answered.
     pub(super) staged_draft: Option<StagedDraft>,
     /// When the node last previewed its statement, and that preview.
     pub(super) seal_preview: Option<(Now, SealPreview)>,
     /// The node's head and lock, from its last preview or statement.
-    pub(super) stated_position: Option<StatedPosition>,
+    pub(super) stated_position: Option<ReportedHeadAndLock>,
     /// Number of a record that the node reports, and that this store can neither find nor verify.
-    pub(super) unverified_epoch: Option<Epoch>,
+    pub(super) unverified_record_epoch: Option<Epoch>,
     /// Number of a reported record whose signer may have been appointed by owners that this store
     /// does not know.
     pub(super) epoch_of_unknown_owners: Option<Epoch>,
     /// Why the node did not carry out the last directive.
-    pub(super) refusal: Option<Notice>,
+    pub(super) last_directive_refusal: Option<Notice>,
 }
 
 /// A fault in a node's answer. The faulty part is ignored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum AnswerFault {
+pub enum RecoveryAnswerFault {
     /// The acknowledgement names another node than the sender.
     #[error("the acknowledgement belongs to another node")]
     ForeignAcknowledgement,
@@ -67,16 +67,16 @@ pub enum AnswerFault {
     SealTooFarAhead,
     /// The statement is invalid.
     #[error(transparent)]
-    Statement(#[from] StatementError),
+    Statement(#[from] SealStatementError),
     /// The reported record is not signed by an authority of this chain.
-    #[error("record {epoch} is not signed by this authority")]
+    #[error("record {record_epoch} is not signed by this authority")]
     UnknownAuthority {
         /// Epoch of the record.
-        epoch: Epoch,
+        record_epoch: Epoch,
     },
 }
 
-impl AnswerFault {
+impl RecoveryAnswerFault {
     /// Returns a stable name, for logs.
     pub fn code(&self) -> &'static str {
         match self {
@@ -95,11 +95,11 @@ impl AnswerFault {
 pub(super) struct CollectedAnswers {
     by_node: BTreeMap<PublicKey, AnswersOfNode>,
     /// Verified statements that are not durable yet, by author.
-    unsaved_statements: BTreeMap<PublicKey, SignedStatement>,
+    unsaved_seal_statements: BTreeMap<PublicKey, SignedSealStatement>,
     /// The last acknowledgement of each node. Its signature is verified when it is counted.
-    acknowledgements: BTreeMap<PublicKey, Acknowledgement>,
+    acknowledgements: BTreeMap<PublicKey, DraftAcknowledgement>,
     /// The newest verified record that a node reported and the store lacks.
-    learned_record: Option<SignedRecord>,
+    newly_learned_epoch_record: Option<SignedRecord>,
 }
 
 impl CollectedAnswers {
@@ -112,7 +112,7 @@ impl CollectedAnswers {
         answer: RecoveryAnswer,
         refusal: Option<Notice>,
         now: Now,
-    ) -> Vec<AnswerFault> {
+    ) -> Vec<RecoveryAnswerFault> {
         let mut faults = Vec::new();
 
         // An oversized record is slow to check, so it is examined only if a validator reports it.
@@ -140,7 +140,7 @@ impl CollectedAnswers {
             if acknowledgement.member == key && has_room {
                 self.acknowledgements.insert(key, acknowledgement);
             } else {
-                faults.push(AnswerFault::ForeignAcknowledgement);
+                faults.push(RecoveryAnswerFault::ForeignAcknowledgement);
             }
         }
 
@@ -151,15 +151,17 @@ impl CollectedAnswers {
         // These small fields are kept for learners too. When a learner gets a seat, the registry
         // must already know that it has accepted this start.
         let node = self.by_node.entry(key).or_default();
-        node.accepted_start = answer.newest_registry_start.or(node.accepted_start);
-        node.authority_generation = node.authority_generation.max(answer.generation);
-        node.promised_ballot = node.promised_ballot.max(answer.promised);
-        node.sealed_epoch = node.sealed_epoch.max(answer.sealed);
-        node.unverified_epoch = node.unverified_epoch.max(unverified_epoch);
+        node.accepted_registry_start = answer
+            .newest_registry_start
+            .or(node.accepted_registry_start);
+        node.authority_generation = node.authority_generation.max(answer.authority_generation);
+        node.promised_ballot = node.promised_ballot.max(answer.promised_ballot);
+        node.sealed_epoch = node.sealed_epoch.max(answer.sealed_epoch);
+        node.unverified_record_epoch = node.unverified_record_epoch.max(unverified_epoch);
         node.epoch_of_unknown_owners = node.epoch_of_unknown_owners.max(epoch_of_unknown_owners);
-        node.refusal = refusal;
+        node.last_directive_refusal = refusal;
         if let Some(staged) = &answer.staged {
-            node.staged_epoch = Some(staged.draft.number);
+            node.staged_draft_epoch = Some(staged.draft.number);
         }
 
         // Drafts, previews and statements are kept only for validators.
@@ -170,7 +172,7 @@ impl CollectedAnswers {
             node.staged_draft = Some(staged);
         }
 
-        let mut locked_record = answer.locked;
+        let mut locked_record = answer.record_in_locked_block;
         if let Some(preview) = answer.seal_preview {
             match check_statement(epochs, &preview.statement, key) {
                 Ok(()) => {
@@ -185,13 +187,13 @@ impl CollectedAnswers {
         if let Some(signed) = answer.statement {
             let validity = signed
                 .check(&epochs.chain, epochs.sets)
-                .map_err(AnswerFault::from)
+                .map_err(RecoveryAnswerFault::from)
                 .and_then(|()| check_statement(epochs, &signed.statement, key));
             match validity {
                 Ok(()) => {
                     node.stated_position =
                         Some(epochs.stated_position(&signed.statement, locked_record));
-                    self.unsaved_statements.insert(key, *signed);
+                    self.unsaved_seal_statements.insert(key, *signed);
                 }
                 Err(fault) => faults.push(fault),
             }
@@ -207,14 +209,14 @@ impl CollectedAnswers {
             .into_iter()
             .flat_map(ValidatorSet::members)
             .filter_map(|member| self.of(&member.public_key)?.stated_position.as_ref())
-            .filter_map(|position| position.locked_record.as_deref());
-        locked_records.chain(&self.learned_record)
+            .filter_map(|position| position.record_in_locked_block.as_deref());
+        locked_records.chain(&self.newly_learned_epoch_record)
     }
 
     /// Forgets the answers of all nodes for which `keep` returns false.
     pub(super) fn retain(&mut self, keep: impl Fn(&PublicKey) -> bool) {
         self.by_node.retain(|key, _| keep(key));
-        self.unsaved_statements.retain(|key, _| keep(key));
+        self.unsaved_seal_statements.retain(|key, _| keep(key));
         self.acknowledgements.retain(|key, _| keep(key));
     }
 
@@ -224,7 +226,7 @@ impl CollectedAnswers {
         &mut self,
         epochs: &KnownEpochs<'_>,
         signed: SignedRecord,
-        faults: &mut Vec<AnswerFault>,
+        faults: &mut Vec<RecoveryAnswerFault>,
     ) -> Option<Epoch> {
         let number = signed.record.number;
         if number <= epochs.in_force || is_in_store(epochs, &signed) {
@@ -237,7 +239,9 @@ impl CollectedAnswers {
         if signer.is_none() {
             // The node is not at fault if unknown owners may have appointed the signer.
             if !may_have_unknown_owners(epochs, &signed) {
-                faults.push(AnswerFault::UnknownAuthority { epoch: number });
+                faults.push(RecoveryAnswerFault::UnknownAuthority {
+                    record_epoch: number,
+                });
             }
             return None;
         }
@@ -249,11 +253,11 @@ impl CollectedAnswers {
         }
 
         let is_newest = self
-            .learned_record
+            .newly_learned_epoch_record
             .as_ref()
             .is_none_or(|earlier| earlier.record.number < number);
         if is_newest {
-            self.learned_record = Some(signed);
+            self.newly_learned_epoch_record = Some(signed);
         }
         None
     }
@@ -262,7 +266,7 @@ impl CollectedAnswers {
     /// store cannot verify.
     pub(super) fn unverified_epoch(&self, key: &PublicKey, in_force: Epoch) -> Option<Epoch> {
         self.of(key)?
-            .unverified_epoch
+            .unverified_record_epoch
             .filter(|number| *number > in_force)
     }
 
@@ -277,16 +281,16 @@ impl CollectedAnswers {
             .max_by_key(|position| {
                 (
                     position.head_and_lock_round,
-                    position.locked_record.is_some(),
+                    position.record_in_locked_block.is_some(),
                 )
             })?;
-        highest_position.locked_record.as_deref()
+        highest_position.record_in_locked_block.as_deref()
     }
 
     /// Removes the verified record that a node reported, and returns it if the store still has no
     /// record with its number.
     pub(super) fn take_learned_record(&mut self, epochs: &KnownEpochs<'_>) -> Option<SignedRecord> {
-        let signed = self.learned_record.take()?;
+        let signed = self.newly_learned_epoch_record.take()?;
         (!epochs.sets.contains_key(&signed.record.number)).then_some(signed)
     }
 
@@ -294,9 +298,9 @@ impl CollectedAnswers {
     pub(super) fn take_unsaved_statement(
         &mut self,
         durable: &DurableRecoveryState,
-    ) -> Option<SignedStatement> {
-        while let Some((key, signed)) = self.unsaved_statements.pop_first() {
-            if durable.statements.get(&key) != Some(&signed) {
+    ) -> Option<SignedSealStatement> {
+        while let Some((key, signed)) = self.unsaved_seal_statements.pop_first() {
+            if durable.seal_statements.get(&key) != Some(&signed) {
                 return Some(signed);
             }
         }
@@ -309,7 +313,7 @@ impl CollectedAnswers {
     }
 
     /// Returns a node's last acknowledgement, which is not verified yet.
-    pub(super) fn acknowledgement(&self, key: &PublicKey) -> Option<&Acknowledgement> {
+    pub(super) fn acknowledgement(&self, key: &PublicKey) -> Option<&DraftAcknowledgement> {
         self.acknowledgements.get(key)
     }
 
@@ -321,8 +325,8 @@ impl CollectedAnswers {
         epoch: Epoch,
     ) -> bool {
         let answered_seal = self.of(key).and_then(|node| node.sealed_epoch);
-        let stored_statement = durable.statements.get(key);
-        let stored_seal = stored_statement.map(|signed| signed.statement.sealed);
+        let stored_statement = durable.seal_statements.get(key);
+        let stored_seal = stored_statement.map(|signed| signed.statement.sealed_epoch);
         answered_seal >= Some(epoch) || stored_seal >= Some(epoch)
     }
 
@@ -337,7 +341,7 @@ impl CollectedAnswers {
             .map(|member| member.public_key)
             .filter(|key| {
                 self.of(key)
-                    .is_some_and(|node| node.accepted_start == Some(start))
+                    .is_some_and(|node| node.accepted_registry_start == Some(start))
             })
             .collect()
     }
@@ -362,8 +366,9 @@ impl CollectedAnswers {
         set: &'a ValidatorSet,
     ) -> impl Iterator<Item = (&'a NodeId, RegistryStart)> {
         set.members().iter().filter_map(|member| {
-            let accepted_start = self.of(&member.public_key)?.accepted_start?;
-            (!durable.starts.contains(&accepted_start)).then_some((&member.node_id, accepted_start))
+            let accepted_start = self.of(&member.public_key)?.accepted_registry_start?;
+            (!durable.registry_starts.contains(&accepted_start))
+                .then_some((&member.node_id, accepted_start))
         })
     }
 
@@ -379,7 +384,7 @@ impl CollectedAnswers {
             if !is_in_any_set(epochs, key) {
                 continue;
             }
-            starts.extend(node.accepted_start);
+            starts.extend(node.accepted_registry_start);
             if let Some(ballot) = node.promised_ballot {
                 starts.insert(ballot.start);
                 ballots.insert(ballot);
@@ -394,7 +399,7 @@ impl CollectedAnswers {
         &self,
         is_selected: impl Fn(&PublicKey) -> bool,
         is_valid: impl Fn(&EpochRecord) -> bool,
-    ) -> Option<&Handover> {
+    ) -> Option<&EpochHandover> {
         let highest = self
             .by_node
             .iter()
@@ -404,7 +409,7 @@ impl CollectedAnswers {
             .max_by_key(|staged| (staged.draft.base_height, staged.ballot))?;
 
         let handover = highest.draft.handover.as_deref()?;
-        handover.adopted.then_some(handover)
+        handover.is_base_adopted.then_some(handover)
     }
 
     /// Returns the valid draft that a validator has staged under the highest ballot.
@@ -443,22 +448,25 @@ fn is_in_any_set(epochs: &KnownEpochs<'_>, key: &PublicKey) -> bool {
 /// Checks the content of a statement or a preview that `sender` has sent.
 fn check_statement(
     epochs: &KnownEpochs<'_>,
-    statement: &Statement,
+    statement: &SealStatement,
     sender: PublicKey,
-) -> Result<(), AnswerFault> {
+) -> Result<(), RecoveryAnswerFault> {
     if statement.author != sender {
-        return Err(AnswerFault::ForeignStatement);
+        return Err(RecoveryAnswerFault::ForeignStatement);
     }
-    if !leaves_room_for_recovery(statement.sealed, epochs.in_force) {
-        return Err(AnswerFault::SealTooFarAhead);
+    if !leaves_room_for_recovery(statement.sealed_epoch, epochs.in_force) {
+        return Err(RecoveryAnswerFault::SealTooFarAhead);
     }
 
     // Only the genesis block, and the base of a recovery in the store, are final without a
     // certificate.
     let head = (statement.head, statement.head_hash);
     let is_genesis = statement.head == epochs.origin.height();
-    if statement.certificate.is_none() && !is_genesis && !epochs.recovery_bases.contains(&head) {
-        return Err(AnswerFault::HeadNotFinal);
+    if statement.certificate.is_none()
+        && !is_genesis
+        && !epochs.blocks_finalized_by_recovery.contains(&head)
+    {
+        return Err(RecoveryAnswerFault::HeadNotFinal);
     }
 
     Ok(statement.check(&epochs.chain, epochs.sets)?)

@@ -5,13 +5,13 @@
 
 use axolotl_common::{
     Epoch, PublicKey, ValidatorSet,
-    recovery::{RegistryStart, Statement},
+    recovery::{RegistryStart, SealStatement},
     registry_api::{Directive, RecoveryPhase},
     sim_assert,
 };
 
 use super::{
-    ClusterView, DIRECTIVE_RETRY_INTERVAL, RecoveryStep, RecoveryWrite, SEAL_PREVIEW_TTL,
+    DIRECTIVE_RETRY_INTERVAL, RecoveryClusterView, RecoveryStep, RecoveryWrite, SEAL_PREVIEW_TTL,
     VETO_POLL_INTERVAL,
     draft::{self, ReachableKeys},
     machine::{Recovery, SentDirective},
@@ -20,8 +20,8 @@ use super::{
 use crate::{
     Now,
     types::{
-        milestone::{BallotReason, RecoveryMilestone},
-        recovery_state::{BallotState, RecoveryIntent},
+        milestone::{RecoveryBallotReason, RecoveryMilestone},
+        recovery_state::{RecoveryBallotState, RecoveryIntent},
     },
 };
 
@@ -29,7 +29,7 @@ impl Recovery {
     /// Returns the reachable members of the epochs to be sealed, and the steady ones among them.
     pub(super) fn reachable_and_steady_members(
         &self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         intent: &RecoveryIntent,
         now: Now,
     ) -> (ReachableKeys, ReachableKeys) {
@@ -91,7 +91,7 @@ impl Recovery {
     /// Returns the next step of an open recovery whose ballot belongs to this start.
     pub(super) fn advance_attempt(
         &mut self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         intent: RecoveryIntent,
         set: &ValidatorSet,
         now: Now,
@@ -117,7 +117,7 @@ impl Recovery {
     /// Opens a ballot that also seals the newest planned epoch, unless `intent` already covers it.
     fn extend_to_planned(
         &self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         intent: RecoveryIntent,
     ) -> Option<RecoveryStep> {
         let epoch = cluster.epochs.newest_planned?;
@@ -129,7 +129,7 @@ impl Recovery {
         Some(self.open_ballot(
             extended,
             self.current_start()?,
-            BallotReason::RecordInFlight,
+            RecoveryBallotReason::RecordInFlight,
         ))
     }
 
@@ -140,7 +140,7 @@ impl Recovery {
         intent: &RecoveryIntent,
         steady: &ReachableKeys,
         now: Now,
-    ) -> Vec<&Statement> {
+    ) -> Vec<&SealStatement> {
         let usable_preview = |key: &PublicKey| {
             let answers = self.answers.of(key)?;
             let (received_at, preview) = answers.seal_preview.as_ref()?;
@@ -158,7 +158,7 @@ impl Recovery {
     /// could be completed. Until then the attempt can be given up without any trace on the nodes.
     fn dry_run(
         &mut self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         intent: RecoveryIntent,
         set: &ValidatorSet,
         now: Now,
@@ -166,7 +166,7 @@ impl Recovery {
         sim_assert!(!intent.has_ordered_seal, "the sealing has not started");
 
         let ballots = &self.durable.ballot_state;
-        if !intent.forced && self.count_live_unsealed(cluster, set) >= set.quorum() {
+        if !intent.accepts_block_loss && self.count_live_unsealed(cluster, set) >= set.quorum() {
             self.quorum_lost_since = None;
             return RecoveryStep::Write {
                 change: RecoveryWrite::Ballots(ballots.without_intent()),
@@ -264,12 +264,12 @@ impl Recovery {
     /// quorum can continue the chain without a recovery. Returns `None` if the sealing continues.
     fn handle_returning_quorum(
         &mut self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         intent: RecoveryIntent,
         set: &ValidatorSet,
         now: Now,
     ) -> Option<RecoveryStep> {
-        if intent.forced {
+        if intent.accepts_block_loss {
             return None;
         }
 
@@ -294,7 +294,7 @@ impl Recovery {
                     is_counting_unsealed: true,
                     ..intent
                 };
-                Some(self.open_ballot(counting, start, BallotReason::QuorumReturning))
+                Some(self.open_ballot(counting, start, RecoveryBallotReason::QuorumReturning))
             }
             (true, true) => Some(self.count_unsealed_members(cluster, intent, set, now)),
         }
@@ -304,7 +304,7 @@ impl Recovery {
     /// answered that it has not.
     fn count_unsealed_members(
         &mut self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         intent: RecoveryIntent,
         set: &ValidatorSet,
         now: Now,
@@ -329,13 +329,16 @@ impl Recovery {
         let quorum = set.quorum();
         if unsealed >= quorum {
             // The other members may have sealed. They need a higher epoch to vote again.
-            let ballots = BallotState {
+            let ballots = RecoveryBallotState {
                 abandoned_seal_epoch: Some(intent.epoch),
                 ..self.durable.ballot_state.without_intent()
             };
             return RecoveryStep::Write {
                 change: RecoveryWrite::Ballots(ballots),
-                milestone: RecoveryMilestone::GivenUp { unsealed, quorum },
+                milestone: RecoveryMilestone::GivenUp {
+                    live_unsealed_validators: unsealed,
+                    quorum,
+                },
             };
         }
 
@@ -351,7 +354,7 @@ impl Recovery {
     /// registry had started to seal. If it had, this one completes that recovery.
     pub(super) fn advance_takeover(
         &mut self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         intent: RecoveryIntent,
         set: &ValidatorSet,
         start: RegistryStart,
@@ -373,13 +376,13 @@ impl Recovery {
             .map(|set| (self.answers.members_accepting(set, start).len(), set))
             .find(|(accepting_members, set)| *accepting_members < set.quorum());
         if let Some((accepting_members, awaited_set)) = set_without_quorum
-            && !intent.forced
+            && !intent.accepts_block_loss
         {
             let summary = RecoverySummary::TakingOver {
-                epoch: awaited_set.epoch(),
-                met: accepting_members,
+                polled_epoch: awaited_set.epoch(),
+                validators_accepting_registry: accepting_members,
                 validators: awaited_set.len(),
-                needed: awaited_set.quorum(),
+                required_acceptances: awaited_set.quorum(),
             };
             self.set_status(cluster, RecoveryPhase::Waiting, &summary);
             return RecoveryStep::Wait;
@@ -398,7 +401,9 @@ impl Recovery {
             };
             return RecoveryStep::Write {
                 change: RecoveryWrite::Ballots(ballots),
-                milestone: RecoveryMilestone::TakenOver { sealed },
+                milestone: RecoveryMilestone::TakenOver {
+                    validators_had_sealed: sealed,
+                },
             };
         }
 
@@ -411,7 +416,7 @@ impl Recovery {
     /// Returns the sets that `intent` seals: the one in force, and the planned ones up to the
     /// intent's epoch. The members of any of them may have voted, or staged a draft.
     pub(super) fn sets_to_seal<'s>(
-        cluster: &ClusterView<'s>,
+        cluster: &RecoveryClusterView<'s>,
         intent: &RecoveryIntent,
     ) -> impl Iterator<Item = &'s ValidatorSet> + use<'s> {
         let sets = cluster.epochs.sets;

@@ -12,15 +12,15 @@ use axolotl_common::{
     membership::{MAX_DRAFT_BYTES, RecordKind},
     owners::{Ownership, placeholder},
     recovery::{
-        Handover, RecoveryAssessment, RecoveryObstacle, SignedStatement, Statement,
+        EpochHandover, RecoveryAssessment, RecoveryObstacle, SealStatement, SignedSealStatement,
         assess_statements, assess_statements_forced, check_draft, min_survivors, safety_margin,
     },
 };
 
-use super::{ClusterView, NodeView, report::RecoveryBlocker};
+use super::{RecoveryClusterView, RecoveryNodeView, report::RecoveryBlocker};
 use crate::{
     mutant,
-    types::{milestone::RecoveryArithmetic, recovery_state::RecoveryIntent},
+    types::{milestone::RecoveryQuorumCounts, recovery_state::RecoveryIntent},
 };
 
 /// The keys of nodes that a directive can reach.
@@ -36,11 +36,11 @@ pub(super) struct FeasibleRecovery {
     /// The new validators, in the order of the record.
     pub(super) new_members: Vec<Member>,
     /// The counts that justify the recovery, for the event that reports it.
-    pub(super) arithmetic: RecoveryArithmetic,
+    pub(super) arithmetic: RecoveryQuorumCounts,
 }
 
 /// The validators that a recovery chooses for the new epoch.
-pub(super) struct ReplacementSet {
+pub(super) struct RecoveryValidatorChoice {
     /// All members, in the order of the record.
     members: Vec<Member>,
     /// How many of the members can vote at once.
@@ -51,8 +51,12 @@ pub(super) struct ReplacementSet {
 
 /// Returns how many lying survivors the recovery must tolerate. That follows from `RECOVERY_TRUST`,
 /// unless an operator has waived the requirement.
-fn required_margin(cluster: &ClusterView<'_>, intent: &RecoveryIntent, set: &ValidatorSet) -> i64 {
-    if intent.trusts_survivors || intent.forced {
+fn required_margin(
+    cluster: &RecoveryClusterView<'_>,
+    intent: &RecoveryIntent,
+    set: &ValidatorSet,
+) -> i64 {
+    if intent.trusts_survivors || intent.accepts_block_loss {
         return i64::MIN;
     }
     i64::try_from(cluster.fault_model.tolerated_liars(set.rule(), set.len())).unwrap_or(i64::MAX)
@@ -61,9 +65,9 @@ fn required_margin(cluster: &ClusterView<'_>, intent: &RecoveryIntent, set: &Val
 /// Checks whether a recovery could be completed with these statements, at most one per author.
 /// `staged_block` is a block that a reachable node has staged, and can therefore serve.
 pub(super) fn check_feasibility(
-    cluster: &ClusterView<'_>,
+    cluster: &RecoveryClusterView<'_>,
     intent: &RecoveryIntent,
-    statements: &[&Statement],
+    statements: &[&SealStatement],
     reachable: &ReachableKeys,
     staged_block: Option<Hash>,
 ) -> Result<FeasibleRecovery, RecoveryBlocker> {
@@ -83,26 +87,26 @@ pub(super) fn check_feasibility(
     let governing_set = sets.get(&assessment.governing_epoch).unwrap_or(old_set);
     let survivors = assessment.survivors.len();
     let needed_margin = required_margin(cluster, intent, governing_set);
-    if assessment.margin < needed_margin {
+    if assessment.tolerated_liars < needed_margin {
         return Err(RecoveryBlocker::Margin {
             survivors,
             validators: governing_set.len(),
-            margin: assessment.margin,
-            needed: needed_margin,
+            tolerated_lying_survivors: assessment.tolerated_liars,
+            required_liar_tolerance: needed_margin,
         });
     }
 
     // Only a member that has sealed the old epoch, from the volume that the epoch names, and whose
     // statement counts, can keep its seat.
-    let may_keep_seat = |statement: &Statement| {
+    let may_keep_seat = |statement: &SealStatement| {
         let is_ignored = assessment
-            .ignored_authors
+            .ignored_statement_authors
             .iter()
             .any(|(author, _)| *author == statement.author);
         let is_on_named_volume = old_set
             .member(&statement.author)
             .is_some_and(|member| member.volume_id == statement.volume);
-        statement.sealed >= old_epoch && !is_ignored && is_on_named_volume
+        statement.sealed_epoch >= old_epoch && !is_ignored && is_on_named_volume
     };
     let sealed: BTreeSet<PublicKey> = used_statements
         .iter()
@@ -110,22 +114,22 @@ pub(super) fn check_feasibility(
         .map(|statement| statement.author)
         .collect();
 
-    let needed_survivors = if intent.forced {
+    let needed_survivors = if intent.accepts_block_loss {
         1
     } else {
         min_survivors(old_set)
     };
     let new_set = choose_new_validators(cluster, old_set, &sealed, reachable, needed_survivors)?;
 
-    let arithmetic = RecoveryArithmetic {
+    let arithmetic = RecoveryQuorumCounts {
         epoch: assessment.governing_epoch,
-        validators: governing_set.len(),
-        quorum: governing_set.quorum(),
+        old_validators: governing_set.len(),
+        old_quorum: governing_set.quorum(),
         survivors,
         min_quorum_overlap: safety_margin(survivors, governing_set) + 1,
-        margin: assessment.margin,
+        tolerated_lying_survivors: assessment.tolerated_liars,
         new_validators: new_set.members.len(),
-        new_voting: new_set.ready_to_vote,
+        new_validators_ready: new_set.ready_to_vote,
         new_quorum: old_set.rule().quorum(new_set.members.len()),
     };
     Ok(FeasibleRecovery {
@@ -143,7 +147,7 @@ pub(super) fn check_feasibility(
 /// final. With intact disks it always does, so a failure means that the survivors have lost votes.
 /// A forced recovery is exempt.
 pub(super) fn check_base(
-    cluster: &ClusterView<'_>,
+    cluster: &RecoveryClusterView<'_>,
     intent: &RecoveryIntent,
     epoch: Epoch,
     (base_height, base_hash): (Height, Hash),
@@ -151,7 +155,7 @@ pub(super) fn check_base(
     let Some(frontier) = cluster.frontier else {
         return Ok(());
     };
-    if intent.forced || mutant!(RecoveredBelowCertificate) {
+    if intent.accepts_block_loss || mutant!(RecoveredBelowCertificate) {
         return Ok(());
     }
 
@@ -163,8 +167,8 @@ pub(super) fn check_base(
     };
     if frontier.compare(&base) != FrontierGap::None {
         return Err(RecoveryBlocker::FinalBlocks {
-            certified: frontier.height,
-            base: base_height,
+            highest_certified_height: frontier.height,
+            survivors_resume_height: base_height,
         });
     }
     Ok(())
@@ -173,26 +177,26 @@ pub(super) fn check_base(
 /// Chooses the new validators. Fails unless a quorum of them can vote at once, and at least
 /// `needed_survivors` sealed members of the old set are reachable to acknowledge the draft.
 pub(super) fn choose_new_validators(
-    cluster: &ClusterView<'_>,
+    cluster: &RecoveryClusterView<'_>,
     old_set: &ValidatorSet,
     sealed: &BTreeSet<PublicKey>,
     reachable: &ReachableKeys,
     needed_survivors: usize,
-) -> Result<ReplacementSet, RecoveryBlocker> {
+) -> Result<RecoveryValidatorChoice, RecoveryBlocker> {
     let new_set = fill_seats(cluster, old_set, sealed, reachable)?;
     if new_set.reachable_survivors < needed_survivors {
         return Err(RecoveryBlocker::Acknowledgements {
-            reachable: new_set.reachable_survivors,
-            needed: needed_survivors,
+            reachable_sealed_validators: new_set.reachable_survivors,
+            required_acknowledgements: needed_survivors,
         });
     }
 
     let quorum = old_set.rule().quorum(new_set.members.len());
     if new_set.ready_to_vote < quorum {
         return Err(RecoveryBlocker::Voting {
-            voting: new_set.ready_to_vote,
-            validators: new_set.members.len(),
-            quorum,
+            new_validators_ready: new_set.ready_to_vote,
+            new_validator_count: new_set.members.len(),
+            new_quorum: quorum,
         });
     }
     Ok(new_set)
@@ -204,15 +208,15 @@ pub(super) fn choose_new_validators(
 /// fetch its head or its locked block. Such statements are dropped, and the rest is assessed again.
 /// That is safe, because the remaining statements must meet the safety condition on their own.
 fn assess_servable_statements<'s>(
-    cluster: &ClusterView<'_>,
+    cluster: &RecoveryClusterView<'_>,
     intent: &RecoveryIntent,
-    statements: &[&'s Statement],
+    statements: &[&'s SealStatement],
     reachable: &ReachableKeys,
     staged_block: Option<Hash>,
-) -> Result<(RecoveryAssessment, Vec<&'s Statement>), RecoveryBlocker> {
+) -> Result<(RecoveryAssessment, Vec<&'s SealStatement>), RecoveryBlocker> {
     let mut used = statements.to_vec();
     loop {
-        let outcome = if intent.forced {
+        let outcome = if intent.accepts_block_loss {
             assess_statements_forced(&used, cluster.epochs.sets)
         } else {
             assess_statements(&used, cluster.epochs.sets)
@@ -225,7 +229,10 @@ fn assess_servable_statements<'s>(
         ) = outcome
             && epoch > cluster.epochs.in_force
             && let Some(index) = used.iter().position(|statement| {
-                let carried_epoch = statement.lock.as_ref().and_then(|lock| lock.carries);
+                let carried_epoch = statement
+                    .lock
+                    .as_ref()
+                    .and_then(|lock| lock.carried_record_epoch);
                 carried_epoch == Some(epoch) && !reachable.contains(&statement.author)
             })
         {
@@ -244,7 +251,7 @@ fn assess_servable_statements<'s>(
                 .iter()
                 .any(|statement| statement.head == head && reachable.contains(&statement.author));
 
-        let holders = &assessment.block_holders;
+        let holders = &assessment.adopted_block_holders;
         let can_serve_adopted_block = assessment.adopted_lock.as_ref().is_none_or(|lock| {
             Some(lock.block()) == staged_block || holders.iter().any(|key| reachable.contains(key))
         });
@@ -268,17 +275,17 @@ fn assess_servable_statements<'s>(
 /// 3. other learners;
 /// 4. sealed members that are unreachable.
 fn fill_seats(
-    cluster: &ClusterView<'_>,
+    cluster: &RecoveryClusterView<'_>,
     old_set: &ValidatorSet,
     sealed: &BTreeSet<PublicKey>,
     reachable: &ReachableKeys,
-) -> Result<ReplacementSet, RecoveryBlocker> {
+) -> Result<RecoveryValidatorChoice, RecoveryBlocker> {
     let is_ready =
-        |node: &NodeView| node.is_caught_up && reachable.contains(&node.member.public_key);
-    let mut newcomers: Vec<&NodeView> = cluster
+        |node: &RecoveryNodeView| node.is_caught_up && reachable.contains(&node.member.public_key);
+    let mut newcomers: Vec<&RecoveryNodeView> = cluster
         .nodes
         .values()
-        .filter(|node| node.is_candidate && !old_set.contains(&node.member.public_key))
+        .filter(|node| node.is_validator_candidate && !old_set.contains(&node.member.public_key))
         .collect();
     newcomers.sort_by_key(|node| (!is_ready(node), node.label().number(), node.label().clone()));
 
@@ -322,7 +329,7 @@ fn fill_seats(
     }
 
     let ready_newcomers = newcomers.iter().filter(|node| is_ready(node)).count();
-    Ok(ReplacementSet {
+    Ok(RecoveryValidatorChoice {
         members,
         ready_to_vote: reachable_survivors + ready_newcomers.min(free_seats),
         reachable_survivors,
@@ -337,13 +344,13 @@ fn fill_seats(
 /// 3. its current member, if that is sealed;
 /// 4. a placeholder, which marks the seat as vacant.
 fn fill_owned_seats(
-    cluster: &ClusterView<'_>,
+    cluster: &RecoveryClusterView<'_>,
     old_set: &ValidatorSet,
     ownership: &Ownership,
     sealed: &BTreeSet<PublicKey>,
     reachable: &ReachableKeys,
-    mut spares: Vec<&NodeView>,
-) -> ReplacementSet {
+    mut spares: Vec<&RecoveryNodeView>,
+) -> RecoveryValidatorChoice {
     // Leave out any spare with the label or the volume of a placeholder. It could make the draft
     // invalid, and that would be noticed only after the survivors have sealed.
     for position in 0..old_set.len() {
@@ -353,14 +360,14 @@ fn fill_owned_seats(
         });
     }
 
-    let mut new_set = ReplacementSet {
+    let mut new_set = RecoveryValidatorChoice {
         members: Vec::new(),
         ready_to_vote: 0,
         reachable_survivors: 0,
     };
     for (position, (member, seat)) in old_set.members().iter().zip(&ownership.seats).enumerate() {
         let is_sealed = sealed.contains(&member.public_key);
-        let is_endorsed_for_seat = |spare: &&NodeView| {
+        let is_endorsed_for_seat = |spare: &&RecoveryNodeView| {
             let endorser = cluster.endorsements.endorser(ownership, &spare.member);
             endorser.is_some_and(|owner| owner.name == seat.owner)
         };
@@ -384,10 +391,10 @@ fn fill_owned_seats(
 
 /// Builds the draft of the recovery's record, and checks it as every node will check it.
 pub(super) fn build_record(
-    cluster: &ClusterView<'_>,
+    cluster: &RecoveryClusterView<'_>,
     intent: &RecoveryIntent,
     prospect: &FeasibleRecovery,
-    statements: &BTreeMap<PublicKey, SignedStatement>,
+    statements: &BTreeMap<PublicKey, SignedSealStatement>,
 ) -> Result<EpochRecord, RecoveryBlocker> {
     let epochs = &cluster.epochs;
     let old_epoch = prospect.assessment.predecessor_epoch();
@@ -395,7 +402,7 @@ pub(super) fn build_record(
         .sets
         .get(&old_epoch)
         .ok_or(RecoveryObstacle::UnknownEpoch(old_epoch))?;
-    let used_statements: Vec<&SignedStatement> = statements
+    let used_statements: Vec<&SignedSealStatement> = statements
         .iter()
         .filter(|(author, _)| prospect.statement_authors.contains(author))
         .map(|(_, signed)| signed)
@@ -405,13 +412,13 @@ pub(super) fn build_record(
     // may have sealed a planned epoch that this store never signed.
     let highest_seal = used_statements
         .iter()
-        .map(|signed| signed.statement.sealed)
+        .map(|signed| signed.statement.sealed_epoch)
         .max();
     let highest_used_number = epochs
         .highest_signed()
         .max(highest_seal.unwrap_or_default());
 
-    let kind = if intent.forced {
+    let kind = if intent.accepts_block_loss {
         RecordKind::Forced
     } else {
         RecordKind::Recovery
@@ -420,15 +427,15 @@ pub(super) fn build_record(
     let draft = EpochRecord {
         number: Epoch(highest_used_number.0 + 1),
         kind,
-        succeeds: old_set.record_hash(),
+        predecessor_hash: old_set.record_hash(),
         members: prospect.new_members.clone(),
         base_height,
         expiry_height: None,
-        handover: Some(Box::new(Handover {
+        handover: Some(Box::new(EpochHandover {
             ballot: intent.ballot,
-            statements: used_statements.into_iter().cloned().collect(),
-            base,
-            adopted: prospect.assessment.adopted_lock.is_some(),
+            seal_statements: used_statements.into_iter().cloned().collect(),
+            base_block_hash: base,
+            is_base_adopted: prospect.assessment.adopted_lock.is_some(),
         })),
         ownership: cluster
             .endorsements

@@ -10,7 +10,7 @@
 
 use axolotl_common::{ValidatorSet, recovery::Ballot, registry_api::RecoveryPhase};
 
-use super::{ClusterView, RecoveryStep, machine::Recovery, report::RecoverySummary};
+use super::{RecoveryClusterView, RecoveryStep, machine::Recovery, report::RecoverySummary};
 use crate::{mutant, types::recovery_state::DurableRecoveryState};
 
 /// What the lease says about the registry that acted last.
@@ -75,7 +75,7 @@ impl Recovery {
     /// Returns whether the store knows the start and the attempt of a ballot from the lease.
     fn store_knows(&self, ballot: &Ballot) -> bool {
         let DurableRecoveryState {
-            starts,
+            registry_starts: starts,
             ballot_state,
             ..
         } = &self.durable;
@@ -103,7 +103,7 @@ impl Recovery {
     }
 
     /// Waits until the lease names the ballot of the open recovery.
-    pub(super) fn await_lease(&mut self, cluster: &ClusterView<'_>) -> RecoveryStep {
+    pub(super) fn await_lease(&mut self, cluster: &RecoveryClusterView<'_>) -> RecoveryStep {
         match self.evidence_of_newer_store() {
             Some(reason) => self.show_doubtful_store(cluster, &reason),
             None => self.set_status(

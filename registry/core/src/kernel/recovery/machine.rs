@@ -15,9 +15,9 @@ use axolotl_common::{
 };
 
 use super::{
-    ClusterView, KnownEpochs, REINTRODUCTION_INTERVAL, RecoveryAdvice, RecoveryStep, RecoveryWrite,
-    STALL_REPORT_TTL,
-    answers::{AnswerFault, CollectedAnswers},
+    KnownEpochs, REINTRODUCTION_INTERVAL, RecoveryAdvice, RecoveryClusterView, RecoveryStep,
+    RecoveryWrite, STALL_REPORT_TTL,
+    answers::{CollectedAnswers, RecoveryAnswerFault},
     draft::{self, ReachableKeys},
     lease::LeaseEvidence,
     report::RecoverySummary,
@@ -25,10 +25,12 @@ use super::{
 use crate::{
     Now, mutant,
     types::{
-        milestone::{BallotReason, RecoveryMilestone},
+        milestone::{RecoveryBallotReason, RecoveryMilestone},
         rate::TokenBucket,
-        reason::Fence,
-        recovery_state::{BallotState, DurableRecoveryState, RecoveryIntent, StoreProvenance},
+        reason::RegistryFenceReason,
+        recovery_state::{
+            DurableRecoveryState, RecoveryBallotState, RecoveryIntent, StoreProvenance,
+        },
         timings::Timings,
     },
 };
@@ -51,7 +53,7 @@ pub(super) struct DraftInStaging {
     /// Hash of `record`, which the acknowledgements sign.
     pub(super) hash: Hash,
     /// Nodes from which the adopted block can be fetched.
-    pub(super) block_holders: Vec<PublicKey>,
+    pub(super) adopted_block_sources: Vec<PublicKey>,
     /// The highest number of valid acknowledgements counted so far.
     pub(super) acknowledgement_count: usize,
     /// When that number last rose, or the draft was made.
@@ -76,7 +78,7 @@ pub struct Recovery {
     /// The last directive to each node, and when it was sent.
     pub(super) last_directives: BTreeMap<PublicKey, (SentDirective, Now)>,
     /// When the introduction of this start was last repeated to each node.
-    reintroduced_at: BTreeMap<PublicKey, Now>,
+    registry_start_resent_at: BTreeMap<PublicKey, Now>,
     /// Whether this start took over from another registry.
     has_taken_over: bool,
     pub(super) lease: LeaseEvidence,
@@ -107,7 +109,7 @@ impl Recovery {
             answers: CollectedAnswers::default(),
             reachable_nodes: BTreeMap::new(),
             last_directives: BTreeMap::new(),
-            reintroduced_at: BTreeMap::new(),
+            registry_start_resent_at: BTreeMap::new(),
             has_taken_over: false,
             lease: LeaseEvidence::default(),
             can_lease_prove_newest_store: true,
@@ -128,7 +130,7 @@ impl Recovery {
 
     /// Returns the start of this process; `None` if the store lists no start.
     pub(super) fn current_start(&self) -> Option<RegistryStart> {
-        self.durable.starts.last().copied()
+        self.durable.registry_starts.last().copied()
     }
 
     /// Returns what `/status` shows about recovery; `None` while there is nothing to report.
@@ -167,7 +169,7 @@ impl Recovery {
         answer: RecoveryAnswer,
         refusal: Option<Notice>,
         now: Now,
-    ) -> Vec<AnswerFault> {
+    ) -> Vec<RecoveryAnswerFault> {
         self.answers.on_answer(epochs, key, answer, refusal, now)
     }
 
@@ -177,12 +179,14 @@ impl Recovery {
             RecoveryWrite::Ballots(ballots) => self.replace_ballot_state(ballots.clone()),
             RecoveryWrite::Statement(signed) => {
                 let author = signed.statement.author;
-                self.durable.statements.insert(author, (**signed).clone());
+                self.durable
+                    .seal_statements
+                    .insert(author, (**signed).clone());
             }
             RecoveryWrite::SignRecord { .. } => {
                 self.replace_ballot_state(self.durable.ballot_state.without_intent());
             }
-            // These change only the epochs, which reach the next step through its `ClusterView`.
+            // These change only the epochs, which reach the next step through its `RecoveryClusterView`.
             RecoveryWrite::ReportedRecord(_)
             | RecoveryWrite::RecordInAdoptedBlock(_)
             | RecoveryWrite::RenumberEpoch { .. } => {}
@@ -192,7 +196,7 @@ impl Recovery {
     /// Continues as a new start after an operator has allowed a takeover. `starts` must be durable.
     /// It ends with the new start, and includes those of the registries that this one replaces.
     pub fn take_over_as(&mut self, starts: Vec<RegistryStart>) {
-        self.durable.starts = starts;
+        self.durable.registry_starts = starts;
         self.has_taken_over = true;
     }
 
@@ -200,7 +204,7 @@ impl Recovery {
     /// decides whether to obey this registry.
     pub fn introduction(&self) -> Directive {
         Directive::Meet {
-            starts: self.durable.starts.clone(),
+            registry_start_history: self.durable.registry_starts.clone(),
             take_over: self.has_taken_over,
         }
     }
@@ -214,7 +218,7 @@ impl Recovery {
         let mut due_keys = Vec::new();
         for (key, &(_, reachable_since)) in &self.reachable_nodes {
             // A node receives the first introduction when it connects.
-            let introduced_at = match self.reintroduced_at.get(key) {
+            let introduced_at = match self.registry_start_resent_at.get(key) {
                 Some(&repeated_at) => reachable_since.max(repeated_at),
                 None => reachable_since,
             };
@@ -225,7 +229,7 @@ impl Recovery {
             }
         }
 
-        self.reintroduced_at
+        self.registry_start_resent_at
             .extend(due_keys.iter().map(|key| (*key, now)));
         due_keys
             .into_iter()
@@ -239,11 +243,12 @@ impl Recovery {
             return true;
         };
 
-        // The answer to the first introduction may have been lost. But a node that has accepted a
-        // start unknown to this store refuses this registry, and one answer is enough to know that.
-        let has_not_confirmed_start = answers
-            .accepted_start
-            .is_none_or(|accepted| accepted != start && self.durable.starts.contains(&accepted));
+        // Each answer names the run of a registry that the node obeys. If that is none, or an
+        // earlier run on this store, the introduction or its answer may have been lost. If it is a
+        // run that this store does not know, the node refuses this registry, so asking is useless.
+        let has_not_confirmed_start = answers.accepted_registry_start.is_none_or(|accepted| {
+            accepted != start && self.durable.registry_starts.contains(&accepted)
+        });
 
         // If the node reported a record that could not be verified, have it send the record again:
         // the store may have learned the record's predecessor since.
@@ -254,8 +259,8 @@ impl Recovery {
 
     /// Replaces intent and ballots. The draft belongs to the sealing phase of one ballot, and is
     /// dropped when the ballot or the phase changes.
-    fn replace_ballot_state(&mut self, ballots: BallotState) {
-        let ballot_and_phase = |state: &BallotState| {
+    fn replace_ballot_state(&mut self, ballots: RecoveryBallotState) {
+        let ballot_and_phase = |state: &RecoveryBallotState| {
             state
                 .intent
                 .map(|intent| (intent.ballot, intent.has_ordered_seal))
@@ -268,7 +273,7 @@ impl Recovery {
     }
 
     /// Returns the next step, and updates the status.
-    pub fn step(&mut self, cluster: &ClusterView<'_>, now: Now) -> RecoveryStep {
+    pub fn step(&mut self, cluster: &RecoveryClusterView<'_>, now: Now) -> RecoveryStep {
         self.track_nodes(cluster, now);
         self.status = None;
         self.survivors_lack_final_block = false;
@@ -311,7 +316,7 @@ impl Recovery {
 
     /// Returns the planned record in the locked block that the open recovery would adopt from the
     /// reachable validators.
-    pub(super) fn locked_record(&self, cluster: &ClusterView<'_>) -> Option<&SignedRecord> {
+    pub(super) fn locked_record(&self, cluster: &RecoveryClusterView<'_>) -> Option<&SignedRecord> {
         if !self.is_open() || mutant!(LockedRecordIgnored) {
             return None;
         }
@@ -326,7 +331,7 @@ impl Recovery {
 
     /// Returns the members of the planned record in the block that the open recovery would adopt.
     /// The list is empty if there is no such record.
-    pub fn members_of_locked_record(&self, cluster: &ClusterView<'_>) -> Vec<PublicKey> {
+    pub fn members_of_locked_record(&self, cluster: &RecoveryClusterView<'_>) -> Vec<PublicKey> {
         let Some(signed) = self.locked_record(cluster) else {
             return Vec::new();
         };
@@ -341,7 +346,7 @@ impl Recovery {
     /// acknowledgements prove that the block carries it.
     fn advance_with_locked_record(
         &mut self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         locked_record: SignedRecord,
         now: Now,
     ) -> RecoveryStep {
@@ -357,7 +362,7 @@ impl Recovery {
             oldest_planned: Some(stored_epochs.oldest_planned.unwrap_or(epoch).min(epoch)),
             ..stored_epochs
         };
-        let cluster_with_record = ClusterView {
+        let cluster_with_record = RecoveryClusterView {
             epochs,
             ..cluster.clone()
         };
@@ -368,16 +373,21 @@ impl Recovery {
             RecoveryStep::Write {
                 change: RecoveryWrite::SignRecord { draft, .. },
                 ..
-            } if stored_epochs.set_of_record(draft.succeeds).is_none() => RecoveryStep::Write {
-                change: RecoveryWrite::RecordInAdoptedBlock(Box::new(locked_record)),
-                milestone: RecoveryMilestone::RecordAdopted { epoch },
-            },
+            } if stored_epochs
+                .set_of_record(draft.predecessor_hash)
+                .is_none() =>
+            {
+                RecoveryStep::Write {
+                    change: RecoveryWrite::RecordInAdoptedBlock(Box::new(locked_record)),
+                    milestone: RecoveryMilestone::RecordAdopted { epoch },
+                }
+            }
             step => step,
         }
     }
 
     /// Checks that this registry may act, and then returns the next step for the stored intent.
-    fn advance(&mut self, cluster: &ClusterView<'_>, now: Now) -> RecoveryStep {
+    fn advance(&mut self, cluster: &RecoveryClusterView<'_>, now: Now) -> RecoveryStep {
         if let Some(fence) = &cluster.fence {
             self.show_fence(cluster, fence);
             return RecoveryStep::Wait;
@@ -409,7 +419,7 @@ impl Recovery {
         match self.durable.ballot_state.intent {
             // Every start uses its own ballots, also to continue the recovery of an earlier start.
             Some(intent) if intent.ballot.start != start => {
-                self.open_ballot(intent, start, BallotReason::Resumed)
+                self.open_ballot(intent, start, RecoveryBallotReason::Resumed)
             }
             Some(intent) if !self.lease_allows(intent.ballot) => self.await_lease(cluster),
             Some(intent) if intent.take_over => {
@@ -421,7 +431,7 @@ impl Recovery {
     }
 
     /// Shows a fence if it holds up an open recovery, or if the halted chain must be restored.
-    fn show_fence(&mut self, cluster: &ClusterView<'_>, fence: &Fence) {
+    fn show_fence(&mut self, cluster: &RecoveryClusterView<'_>, fence: &RegistryFenceReason) {
         let is_halted = cluster
             .epochs
             .set_in_force()
@@ -442,7 +452,7 @@ impl Recovery {
     /// operator's takeover, unless it was adopted and a quorum has accepted this start.
     fn await_takeover(
         &mut self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         set: &ValidatorSet,
         start: RegistryStart,
     ) -> RecoveryStep {
@@ -451,20 +461,25 @@ impl Recovery {
             && self.answers.members_accepting(set, start).len() >= set.quorum()
         {
             return RecoveryStep::Write {
-                change: RecoveryWrite::Ballots(BallotState {
+                change: RecoveryWrite::Ballots(RecoveryBallotState {
                     provenance: StoreProvenance::Own,
                     ..ballots.clone()
                 }),
-                milestone: RecoveryMilestone::TakenOver { sealed: false },
+                milestone: RecoveryMilestone::TakenOver {
+                    validators_had_sealed: false,
+                },
             };
         }
 
-        self.show_doubtful_store(cluster, &RecoverySummary::Fenced(Fence::TakeOverNeeded));
+        self.show_doubtful_store(
+            cluster,
+            &RecoverySummary::Fenced(RegistryFenceReason::TakeOverNeeded),
+        );
         RecoveryStep::Wait
     }
 
     /// Records since when each node has been reachable, and forgets the nodes that are gone.
-    fn track_nodes(&mut self, cluster: &ClusterView<'_>, now: Now) {
+    fn track_nodes(&mut self, cluster: &RecoveryClusterView<'_>, now: Now) {
         // A new control stream means that the node was disconnected, so its time starts again.
         self.reachable_nodes.retain(|key, (known_stream, _)| {
             let node = cluster.nodes.get(key);
@@ -477,7 +492,7 @@ impl Recovery {
                     .or_insert((node.control_stream_id, now));
             }
         }
-        self.reintroduced_at
+        self.registry_start_resent_at
             .retain(|key, _| self.reachable_nodes.contains_key(key));
 
         // Keep the answers of current and future validators, even if their nodes are gone.
@@ -495,7 +510,7 @@ impl Recovery {
 
     /// Returns a write that removes what the store holds about an attempt to seal epochs that have
     /// all ended since.
-    fn clear_obsolete_attempt(&self, cluster: &ClusterView<'_>) -> Option<RecoveryStep> {
+    fn clear_obsolete_attempt(&self, cluster: &RecoveryClusterView<'_>) -> Option<RecoveryStep> {
         let ballots = &self.durable.ballot_state;
         let in_force = cluster.epochs.in_force;
 
@@ -505,18 +520,22 @@ impl Recovery {
             .is_some_and(|sealed| in_force > sealed)
         {
             return Some(RecoveryStep::Write {
-                change: RecoveryWrite::Ballots(BallotState {
+                change: RecoveryWrite::Ballots(RecoveryBallotState {
                     abandoned_seal_epoch: None,
                     ..ballots.clone()
                 }),
-                milestone: RecoveryMilestone::Healed { epoch: in_force },
+                milestone: RecoveryMilestone::Healed {
+                    epoch_in_force: in_force,
+                },
             });
         }
 
         if ballots.intent.is_some_and(|intent| in_force > intent.epoch) {
             return Some(RecoveryStep::Write {
                 change: RecoveryWrite::Ballots(ballots.without_intent()),
-                milestone: RecoveryMilestone::Completed { epoch: in_force },
+                milestone: RecoveryMilestone::Completed {
+                    epoch_in_force: in_force,
+                },
             });
         }
         None
@@ -524,14 +543,16 @@ impl Recovery {
 
     /// Returns a fence if the members refuse this registry, because they have accepted a start that
     /// this store does not know. It takes more such members than can be Byzantine.
-    pub fn fence_if_refused(&self, set: &ValidatorSet) -> Option<Fence> {
+    pub fn fence_if_refused(&self, set: &ValidatorSet) -> Option<RegistryFenceReason> {
         let min_refusals = set.rule().byzantine_faults(set.len()) + 1;
         let refusals: Vec<(NodeId, u64)> = self
             .answers
             .refusing_members(&self.durable, set)
-            .map(|(label, start)| (label.clone(), start.counter))
+            .map(|(label, start)| (label.clone(), start.start_number))
             .collect();
-        (refusals.len() >= min_refusals).then_some(Fence::Refused { by: refusals })
+        (refusals.len() >= min_refusals).then_some(RegistryFenceReason::Refused {
+            accepted_registry_start_counters: refusals,
+        })
     }
 
     /// Returns why this store may not be the newest, so that this start must not open a recovery on
@@ -552,16 +573,16 @@ impl Recovery {
         let accepting_members = self.answers.members_accepting(set, start).len();
         let needed = set.quorum();
         (accepting_members < needed && !mutant!(UnmetStart)).then_some(RecoverySummary::Unmet {
-            met: accepting_members,
+            validators_accepting_registry: accepting_members,
             validators: set.len(),
-            needed,
+            required_acceptances: needed,
         })
     }
 
     /// Returns how many members are expected to vote and not known to be sealed.
     pub(super) fn count_live_unsealed(
         &self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         set: &ValidatorSet,
     ) -> usize {
         set.members()
@@ -582,7 +603,7 @@ impl Recovery {
         &self,
         intent: RecoveryIntent,
         start: RegistryStart,
-        why: BallotReason,
+        why: RecoveryBallotReason,
     ) -> RecoveryStep {
         sim_assert!(
             self.current_start() == Some(start),
@@ -595,7 +616,7 @@ impl Recovery {
             change: RecoveryWrite::Ballots(self.durable.ballot_state.with_intent(intent)),
             milestone: RecoveryMilestone::BallotOpened {
                 ballot,
-                epoch: intent.epoch,
+                seal_through_epoch: intent.epoch,
                 why,
             },
         }
@@ -605,7 +626,7 @@ impl Recovery {
     /// automatic recovery is possible.
     fn watch_quorum(
         &mut self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         set: &ValidatorSet,
         start: RegistryStart,
         now: Now,
@@ -618,7 +639,7 @@ impl Recovery {
         // Give crashed validators time to restart, unless the runtime proves that they will not.
         let quorum_lost_since = *self.quorum_lost_since.get_or_insert(now);
         let probe_ends_at = quorum_lost_since + self.timings.quorum_loss_grace;
-        let validators_may_return = now < probe_ends_at || cluster.awaits_restarts;
+        let validators_may_return = now < probe_ends_at || cluster.awaits_validator_restarts;
         if validators_may_return && !cluster.exits_prove_quorum_loss {
             self.set_status(
                 cluster,
@@ -658,16 +679,16 @@ impl Recovery {
             has_ordered_seal: false,
             is_counting_unsealed: false,
             trusts_survivors: false,
-            forced: false,
+            accepts_block_loss: false,
             take_over: false,
         };
-        self.open_ballot(intent, start, BallotReason::QuorumLost)
+        self.open_ballot(intent, start, RecoveryBallotReason::QuorumLost)
     }
 
     /// Returns the next step while no recovery is open and a quorum of unsealed members is live.
     fn step_with_live_quorum(
         &mut self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         set: &ValidatorSet,
         now: Now,
     ) -> RecoveryStep {
@@ -707,7 +728,7 @@ impl Recovery {
 
     /// Returns what would keep an automatic recovery from completing, if every reachable validator
     /// sealed. Changes nothing, so `cluster` may be hypothetical.
-    pub fn predict_blocker(&self, cluster: &ClusterView<'_>) -> Option<RecoverySummary> {
+    pub fn predict_blocker(&self, cluster: &RecoveryClusterView<'_>) -> Option<RecoverySummary> {
         let set = cluster.epochs.set_in_force()?;
         let start = self.current_start()?;
 
@@ -727,8 +748,8 @@ impl Recovery {
         match draft::choose_new_validators(cluster, set, &reachable, &reachable, min_survivors(set))
         {
             Err(blocker) if !mutant!(SparesNotCounted) => Some(RecoverySummary::Lacking {
-                lack: blocker,
-                vetoes: Vec::new(),
+                blocker,
+                seal_refusals: Vec::new(),
             }),
             _ => None,
         }
@@ -738,7 +759,7 @@ impl Recovery {
     /// return. Returns `None` if there are enough survivors.
     pub(super) fn survivor_shortage(
         &self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         set: &ValidatorSet,
     ) -> Option<RecoverySummary> {
         let (survivors, others): (Vec<&Member>, Vec<&Member>) = set
@@ -760,9 +781,12 @@ impl Recovery {
         let absent = others
             .iter()
             .map(|member| member.node_id.clone())
-            .filter(|label| !cluster.unfit_validators.contains(label))
+            .filter(|label| !cluster.validators_unfit_to_vote.contains(label))
             .collect();
-        Some(RecoverySummary::TooFew { missing, absent })
+        Some(RecoverySummary::TooFew {
+            additional_survivors_needed: missing,
+            potential_survivors: absent,
+        })
     }
 
     /// Returns whether the current draft gives this key a seat.

@@ -31,7 +31,7 @@
 //! # Parts
 //! [`DurableRecoveryState`](crate::types::recovery_state::DurableRecoveryState) is the stored part.
 //! [`Recovery`] adds what a crash loses: answers, the current draft and acknowledgements.
-//! [`ClusterView`] is the cluster at one moment.
+//! [`RecoveryClusterView`] is the cluster at one moment.
 
 mod answers;
 mod attempt;
@@ -50,20 +50,22 @@ use std::{
 };
 
 use axolotl_common::{
-    Authorities, ChainRef, Epoch, EpochRecord, FaultModel, Frontier, Hash, Height, Member, NodeId,
-    Origin, PublicKey, SignedRecord, ValidatorSet,
+    ChainRef, Epoch, EpochRecord, FaultModel, Frontier, GenesisAuthorities, Hash, Height, Member,
+    NodeId, Origin, PublicKey, SignedRecord, ValidatorSet,
     membership::RecordKind,
-    recovery::{Acknowledgement, Ballot, SignedStatement, ValidatorSets, is_staged_draft_binding},
+    recovery::{
+        Ballot, DraftAcknowledgement, SignedSealStatement, ValidatorSets, is_staged_draft_binding,
+    },
     registry_api::Directive,
 };
 
 use crate::types::{
-    endorsements::Endorsements, milestone::RecoveryMilestone, platform::Platform, reason::Fence,
-    recovery_state::BallotState,
+    endorsements::Endorsements, milestone::RecoveryMilestone, platform::Platform,
+    reason::RegistryFenceReason, recovery_state::RecoveryBallotState,
 };
 
 pub use self::{
-    answers::AnswerFault,
+    answers::RecoveryAnswerFault,
     machine::Recovery,
     operator::GrantedRecovery,
     report::{NodeObjection, RecoveryAdvice, RecoveryBlocker, RecoverySummary},
@@ -97,7 +99,7 @@ pub struct KnownEpochs<'a> {
     /// The validator set of every record that was ever signed.
     pub sets: &'a ValidatorSets,
     /// Height and hash of every block that a recovery or forced record in the store made final.
-    pub recovery_bases: &'a BTreeSet<(Height, Hash)>,
+    pub blocks_finalized_by_recovery: &'a BTreeSet<(Height, Hash)>,
     /// The epoch in force.
     pub in_force: Epoch,
     /// The newest planned record that is signed and not in force.
@@ -107,7 +109,7 @@ pub struct KnownEpochs<'a> {
     /// A recovery or forced record that is signed, and that no node reports to be in force yet.
     pub pending_recovery: Option<Epoch>,
     /// The keys that may sign records.
-    pub authorities: &'a Authorities,
+    pub authorities: &'a GenesisAuthorities,
 }
 
 impl KnownEpochs<'_> {
@@ -137,7 +139,7 @@ impl KnownEpochs<'_> {
 
 /// What a recovery knows about one node at one moment.
 #[derive(Clone, Debug)]
-pub struct NodeView {
+pub struct RecoveryNodeView {
     /// The node's label, key and volume, as a record would list them.
     pub member: Member,
     /// Number of the node's control stream; 0 when none is open.
@@ -147,16 +149,16 @@ pub struct NodeView {
     /// Whether the node is expected to vote: it votes or is about to, or its peers reach it.
     pub is_expected_to_vote: bool,
     /// Whether the node may become a validator, now or when it has caught up.
-    pub is_candidate: bool,
+    pub is_validator_candidate: bool,
     /// Whether an operator decided that the node may not become a validator.
-    pub is_revoked: bool,
+    pub is_seat_approval_revoked: bool,
     /// Whether the node is a candidate that has caught up.
     pub is_caught_up: bool,
     /// Height of the node's last block.
     pub height: Height,
 }
 
-impl NodeView {
+impl RecoveryNodeView {
     /// Returns whether a directive would reach the node, as far as the registry knows.
     pub fn is_reachable(&self) -> bool {
         self.has_recent_heartbeat && self.control_stream_id != 0
@@ -170,13 +172,13 @@ impl NodeView {
 
 /// What a recovery knows about the cluster at one moment.
 #[derive(Clone, Debug)]
-pub struct ClusterView<'a> {
+pub struct RecoveryClusterView<'a> {
     /// The epochs and records in the store.
     pub epochs: KnownEpochs<'a>,
     /// Registered nodes whose volume can be trusted, by key.
-    pub nodes: BTreeMap<PublicKey, NodeView>,
+    pub nodes: BTreeMap<PublicKey, RecoveryNodeView>,
     /// Validators that answer, but must not vote.
-    pub unfit_validators: Vec<NodeId>,
+    pub validators_unfit_to_vote: Vec<NodeId>,
     /// The highest position that the chain is known to have reached.
     pub frontier: Option<Frontier>,
     /// What the owners of the seats have signed about their nodes.
@@ -190,7 +192,7 @@ pub struct ClusterView<'a> {
     pub exits_prove_quorum_loss: bool,
     /// Whether validators that are being restarted would complete a quorum. The probe then
     /// continues.
-    pub awaits_restarts: bool,
+    pub awaits_validator_restarts: bool,
     /// Whether this process started too recently to know that the quorum is lost. This affects only
     /// the status.
     pub awaits_heartbeats: bool,
@@ -198,16 +200,16 @@ pub struct ClusterView<'a> {
     /// the status.
     pub expects_replacements: bool,
     /// Why the registry must not act at all, such as a partition, an outdated store or a shutdown.
-    pub fence: Option<Fence>,
+    pub fence: Option<RegistryFenceReason>,
 }
 
 /// A write that must be durable before anything else happens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecoveryWrite {
     /// Replaces the stored intent and ballots.
-    Ballots(BallotState),
+    Ballots(RecoveryBallotState),
     /// Stores a sealed member's signed statement.
-    Statement(Box<SignedStatement>),
+    Statement(Box<SignedSealStatement>),
     /// Stores a recovery or forced record that a node reported and the store lacks.
     ReportedRecord(Box<SignedRecord>),
     /// Stores a planned record that the store lacks, and that the nodes found in the block which
@@ -220,7 +222,7 @@ pub enum RecoveryWrite {
         /// The record to sign.
         draft: Box<EpochRecord>,
         /// Acknowledgements of the nodes that staged the draft.
-        acknowledgements: Vec<Acknowledgement>,
+        acknowledgements: Vec<DraftAcknowledgement>,
     },
     /// Signs a planned record with the same members under the next number, so that members that
     /// sealed the current epoch can vote again.

@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 
 use axolotl_common::{
-    Approval, Decision, EpochRecord, ValidatorSet,
+    ApprovableDecision, Approval, EpochRecord, ValidatorSet,
     membership::Member,
     recovery::{RegistryStart, StartId, min_survivors},
     registry_api::RecoverRequest,
 };
 
-use super::{ClusterView, KnownEpochs, NodeView, machine::Recovery};
+use super::{KnownEpochs, RecoveryClusterView, RecoveryNodeView, machine::Recovery};
 use crate::types::{
     milestone::RecoveryMilestone,
-    recovery_state::{BallotState, RecoveryIntent, StoreProvenance},
+    recovery_state::{RecoveryBallotState, RecoveryIntent, StoreProvenance},
     refusal::RecoveryRefusal,
 };
 
@@ -22,9 +22,9 @@ use crate::types::{
 pub struct GrantedRecovery {
     /// Starts to add to the store's list; the last one is the new start of this process. Empty if
     /// the process keeps its start.
-    pub new_starts: Vec<RegistryStart>,
+    pub new_registry_starts: Vec<RegistryStart>,
     /// The new intent and ballots.
-    pub ballots: BallotState,
+    pub ballots: RecoveryBallotState,
     /// The event that reports the decision.
     pub milestone: RecoveryMilestone,
 }
@@ -37,7 +37,7 @@ impl Recovery {
     /// Returns why the decision is refused.
     pub fn grant(
         &self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         request: &RecoverRequest,
         new_start_id: StartId,
     ) -> Result<GrantedRecovery, RecoveryRefusal> {
@@ -52,7 +52,10 @@ impl Recovery {
         let in_force = set.epoch();
         if request.epoch != in_force {
             let named = request.epoch;
-            return Err(RecoveryRefusal::Epoch { named, in_force });
+            return Err(RecoveryRefusal::Epoch {
+                requested_epoch: named,
+                in_force,
+            });
         }
         if let Some(epoch) = epochs.pending_recovery {
             return Err(RecoveryRefusal::RecordSigned { epoch });
@@ -70,7 +73,10 @@ impl Recovery {
         let mut granted = self.grant_data_loss(cluster, set, start, new_start_id)?;
 
         // A forced record also needs the approval of the offline keys or owners, if there are any.
-        let is_forced = granted.ballots.intent.is_some_and(|intent| intent.forced);
+        let is_forced = granted
+            .ballots
+            .intent
+            .is_some_and(|intent| intent.accepts_block_loss);
         if is_forced {
             let approvals = &request.approvals;
             if !epochs
@@ -78,11 +84,11 @@ impl Recovery {
                 .accepts_loss(&epochs.chain, set, approvals)
             {
                 return Err(RecoveryRefusal::NotApproved {
-                    epoch: in_force,
-                    timeline: None,
+                    epoch_in_force: in_force,
+                    timeline_to_disown: None,
                 });
             }
-            granted.ballots.approvals = valid_data_loss_approvals(epochs, set, approvals);
+            granted.ballots.data_loss_approvals = valid_data_loss_approvals(epochs, set, approvals);
         }
         Ok(granted)
     }
@@ -94,7 +100,7 @@ impl Recovery {
     /// [`RecoveryRefusal::NotAppointed`].
     pub fn check_appointed(
         &self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         generation: u64,
     ) -> Result<(), RecoveryRefusal> {
         let Some(set) = cluster.epochs.set_in_force() else {
@@ -104,12 +110,16 @@ impl Recovery {
             return Ok(());
         }
 
-        let is_unknown_start = |start| !self.durable.starts.contains(&start);
+        let is_unknown_start = |start| !self.durable.registry_starts.contains(&start);
         let mut obeyed_generations: Vec<u64> = set
             .members()
             .iter()
             .filter_map(|member| self.answers.of(&member.public_key))
-            .filter(|answers| answers.accepted_start.is_some_and(is_unknown_start))
+            .filter(|answers| {
+                answers
+                    .accepted_registry_start
+                    .is_some_and(is_unknown_start)
+            })
             .map(|answers| answers.authority_generation)
             .collect();
         obeyed_generations.sort_unstable();
@@ -124,7 +134,7 @@ impl Recovery {
             .unwrap_or_default();
         if generation <= obeyed_generation {
             return Err(RecoveryRefusal::NotAppointed {
-                generation: obeyed_generation.saturating_add(1),
+                min_authority_generation: obeyed_generation.saturating_add(1),
             });
         }
         Ok(())
@@ -149,7 +159,7 @@ impl Recovery {
 
     fn grant_takeover(
         &self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         set: &ValidatorSet,
         start: RegistryStart,
         new_start_id: StartId,
@@ -172,7 +182,7 @@ impl Recovery {
             let key = &member.public_key;
             let answers = self.answers.of(key);
             self.reachable_nodes.contains_key(key)
-                && answers.is_some_and(|answers| answers.accepted_start.is_some())
+                && answers.is_some_and(|answers| answers.accepted_registry_start.is_some())
         };
         let count_answering =
             |set: &ValidatorSet| set.members().iter().filter(is_answering).count();
@@ -180,8 +190,8 @@ impl Recovery {
             let answering = count_answering(set_to_seal);
             if answering < set_to_seal.quorum() {
                 return Err(RecoveryRefusal::TooFewAnswer {
-                    have: answering,
-                    n: set_to_seal.len(),
+                    answering_validators: answering,
+                    validator_count: set_to_seal.len(),
                     needed: set_to_seal.quorum(),
                 });
             }
@@ -199,7 +209,7 @@ impl Recovery {
     /// store may be outdated, or if the recovery may be stuck despite those survivors.
     fn grant_data_loss(
         &self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         set: &ValidatorSet,
         start: RegistryStart,
         new_start_id: StartId,
@@ -208,15 +218,19 @@ impl Recovery {
         let quorum = set.quorum();
         let alive = self.count_live_unsealed(cluster, set);
         if alive >= quorum {
-            return Err(RecoveryRefusal::QuorumLives { alive, n, quorum });
+            return Err(RecoveryRefusal::QuorumLives {
+                live_unsealed_validators: alive,
+                validator_count: n,
+                quorum,
+            });
         }
 
         let has_reachable_member = set.members().iter().any(|member| {
             let node = cluster.nodes.get(&member.public_key);
-            node.is_some_and(NodeView::is_reachable)
+            node.is_some_and(RecoveryNodeView::is_reachable)
         });
         if !has_reachable_member {
-            return Err(RecoveryRefusal::NobodyReached { n });
+            return Err(RecoveryRefusal::NobodyReached { validator_count: n });
         }
 
         let survivors = self.count_survivors(cluster, set);
@@ -225,8 +239,8 @@ impl Recovery {
         let loss_accepted = RecoveryMilestone::LossAccepted {
             survivors,
             validators: n,
-            needed,
-            contested: may_have_outdated_store,
+            survivors_needed_without_loss: needed,
+            rival_recovery_possible: may_have_outdated_store,
         };
         let base_intent = self.open_or_new_intent(cluster, start);
 
@@ -234,7 +248,7 @@ impl Recovery {
         if may_have_outdated_store {
             let intent = RecoveryIntent {
                 take_over: true,
-                forced: true,
+                accepts_block_loss: true,
                 has_ordered_seal: true,
                 ..base_intent
             };
@@ -245,8 +259,8 @@ impl Recovery {
         if self.survivor_shortage(cluster, set).is_none() && !may_be_stuck {
             return Err(RecoveryRefusal::RecoveryIsAutomatic {
                 survivors,
-                n,
-                needed,
+                validator_count: n,
+                required_survivors: needed,
             });
         }
 
@@ -256,17 +270,20 @@ impl Recovery {
         let intent = RecoveryIntent {
             ballot: self.durable.ballot_state.next_ballot(start),
             trusts_survivors: only_waives_margin,
-            forced,
+            accepts_block_loss: forced,
             has_ordered_seal: forced || base_intent.has_ordered_seal,
             ..base_intent
         };
         let milestone = if only_waives_margin {
-            RecoveryMilestone::SurvivorsTrusted { survivors, needed }
+            RecoveryMilestone::SurvivorsTrusted {
+                survivors,
+                survivors_needed_if_honest: needed,
+            }
         } else {
             loss_accepted
         };
         Ok(GrantedRecovery {
-            new_starts: Vec::new(),
+            new_registry_starts: Vec::new(),
             ballots: self.durable.ballot_state.with_intent(intent),
             milestone,
         })
@@ -276,7 +293,7 @@ impl Recovery {
     /// survivors.
     fn may_be_stuck_despite_survivors(
         &self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         set: &ValidatorSet,
         intent: &RecoveryIntent,
     ) -> bool {
@@ -301,7 +318,7 @@ impl Recovery {
     /// Returns the intent of the open recovery, or else that of a new automatic one.
     fn open_or_new_intent(
         &self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         start: RegistryStart,
     ) -> RecoveryIntent {
         let ballots = &self.durable.ballot_state;
@@ -312,7 +329,7 @@ impl Recovery {
             has_ordered_seal: false,
             is_counting_unsealed: false,
             trusts_survivors: false,
-            forced: false,
+            accepts_block_loss: false,
             take_over: false,
         })
     }
@@ -323,27 +340,28 @@ impl Recovery {
     /// longer refuse it. The new start has a higher counter than those, and so have its ballots.
     fn grant_as_new_start(
         &self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         intent: RecoveryIntent,
         new_start_id: StartId,
         milestone: RecoveryMilestone,
     ) -> GrantedRecovery {
         let (reported_starts, reported_ballots) =
             self.answers.reported_starts_and_ballots(&cluster.epochs);
-        let stored_starts: BTreeSet<RegistryStart> = self.durable.starts.iter().copied().collect();
+        let stored_starts: BTreeSet<RegistryStart> =
+            self.durable.registry_starts.iter().copied().collect();
         let highest_counter = reported_starts
             .iter()
             .chain(&stored_starts)
-            .map(|start| start.counter)
+            .map(|start| start.start_number)
             .max();
         let new_start = RegistryStart {
-            counter: highest_counter.unwrap_or_default() + 1,
+            start_number: highest_counter.unwrap_or_default() + 1,
             id: new_start_id,
         };
 
         let mut ballots = self.durable.ballot_state.clone();
         ballots.provenance = StoreProvenance::Own;
-        ballots.lost_writes = false;
+        ballots.store_rollback_detected = false;
         for ballot in reported_ballots {
             ballots.record_ballot(ballot);
         }
@@ -354,7 +372,7 @@ impl Recovery {
         };
         let unknown_starts = reported_starts.difference(&stored_starts).copied();
         GrantedRecovery {
-            new_starts: unknown_starts.chain([new_start]).collect(),
+            new_registry_starts: unknown_starts.chain([new_start]).collect(),
             ballots: ballots.with_intent(intent),
             milestone,
         }
@@ -379,7 +397,9 @@ fn valid_data_loss_approvals(
         .flat_map(|ownership| &ownership.owners)
         .map(|owner| &owner.key);
 
-    let decision = Decision::DataLoss { epoch: set.epoch() };
+    let decision = ApprovableDecision::DataLoss {
+        lost_epoch: set.epoch(),
+    };
     offline_keys
         .chain(owner_keys)
         .filter_map(|key| {

@@ -6,14 +6,15 @@ use std::fmt;
 use axolotl_common::{
     Epoch, Height, NodeId,
     membership::MAX_DRAFT_BYTES,
-    recovery::{Ballot, DraftError, RecoveryObstacle},
+    recovery::{Ballot, RecoveryDraftError, RecoveryObstacle},
     registry_api::Notice,
 };
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
 use crate::types::{
-    milestone::StagingProgress, platform::Platform, reason::Fence, text::join_labels,
+    milestone::DraftStagingProgress, platform::Platform, reason::RegistryFenceReason,
+    text::join_labels,
 };
 
 /// A node's reason for not carrying out a directive.
@@ -52,11 +53,13 @@ pub enum RecoverySummary {
     /// Too few validators have accepted this start of the registry to rule out a newer store.
     Unmet {
         /// Number of validators that have accepted this start.
-        met: usize,
+        #[serde(rename = "met")]
+        validators_accepting_registry: usize,
         /// Size of the validator set.
         validators: usize,
         /// Number of validators that must accept this start.
-        needed: usize,
+        #[serde(rename = "needed")]
+        required_acceptances: usize,
     },
     /// The registry's lease names a ballot that this store does not know.
     NewerStore {
@@ -70,14 +73,17 @@ pub enum RecoverySummary {
         /// Labels of those validators.
         nodes: Vec<NodeId>,
         /// The highest block that is known to be final.
-        certified: Option<Height>,
+        #[serde(rename = "certified")]
+        highest_certified_height: Option<Height>,
     },
     /// Too few validators have survived for an automatic recovery.
     TooFew {
         /// How many more survivors are needed.
-        missing: usize,
+        #[serde(rename = "missing")]
+        additional_survivors_needed: usize,
         /// Validators that would count as survivors if they returned.
-        absent: Vec<NodeId>,
+        #[serde(rename = "absent")]
+        potential_survivors: Vec<NodeId>,
     },
     /// The registry is checking whether a quorum of unsealed validators is live again.
     CountingUnsealed {
@@ -89,13 +95,16 @@ pub enum RecoverySummary {
     /// A takeover waits for a quorum to accept this start of the registry.
     TakingOver {
         /// The epoch whose validators are asked.
-        epoch: Epoch,
+        #[serde(rename = "epoch")]
+        polled_epoch: Epoch,
         /// Number of validators that have accepted this start.
-        met: usize,
+        #[serde(rename = "met")]
+        validators_accepting_registry: usize,
         /// Size of the validator set.
         validators: usize,
         /// Number of validators that must accept this start.
-        needed: usize,
+        #[serde(rename = "needed")]
+        required_acceptances: usize,
     },
     /// Some nodes have not yet answered the directive to seal.
     SealsMissing {
@@ -105,15 +114,17 @@ pub enum RecoverySummary {
     /// The available statements and nodes do not suffice for a record.
     Lacking {
         /// What blocks the recovery.
-        lack: RecoveryBlocker,
+        #[serde(rename = "lack")]
+        blocker: RecoveryBlocker,
         /// Nodes that refuse to seal, because the chain may still be alive.
-        vetoes: Vec<NodeObjection>,
+        #[serde(rename = "vetoes")]
+        seal_refusals: Vec<NodeObjection>,
     },
     /// The draft is being staged.
     Staging {
         /// Progress of staging.
         #[serde(flatten)]
-        staging: StagingProgress,
+        staging: DraftStagingProgress,
         /// Nodes that refused to stage the draft.
         refusals: Vec<NodeObjection>,
     },
@@ -125,7 +136,7 @@ pub enum RecoverySummary {
     /// The registry must not act at all. The fence provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
-    Fenced(Fence),
+    Fenced(RegistryFenceReason),
 }
 
 impl fmt::Display for RecoverySummary {
@@ -145,9 +156,9 @@ impl fmt::Display for RecoverySummary {
                  or has run one"
             ),
             Self::Unmet {
-                met,
+                validators_accepting_registry: met,
                 validators,
-                needed,
+                required_acceptances: needed,
             } => write!(
                 f,
                 "only {met} of {validators} validators have contacted this registry process, and automatic recovery requires \
@@ -162,11 +173,11 @@ impl fmt::Display for RecoverySummary {
                  one is a copy; if all their data is lost, continue from a snapshot (docs/disasters.md, \"The whole site was \
                  lost\")",
             ),
-            Self::UnfitDisks { nodes, certified } => {
+            Self::UnfitDisks { nodes, highest_certified_height: certified } => {
                 write!(f, "the disks of {} are damaged or old copies, and must not vote", join_labels(nodes, ", "))?;
                 certified.map_or(Ok(()), |height| write!(f, "; the chain had reached block {height}"))
             }
-            Self::TooFew { missing, absent } => {
+            Self::TooFew { additional_survivors_needed: missing, potential_survivors: absent } => {
                 let names: Vec<&str> = absent.iter().map(NodeId::as_str).collect();
                 let names = names.join(", ");
                 match missing {
@@ -183,16 +194,16 @@ impl fmt::Display for RecoverySummary {
                 "{unsealed} of {validators} validators report that they are unsealed"
             ),
             Self::TakingOver {
-                epoch,
-                met,
+                polled_epoch: epoch,
+                validators_accepting_registry: met,
                 validators,
-                needed,
+                required_acceptances: needed,
             } => write!(
                 f,
                 "taking over: {met} of {validators} validators of epoch {epoch} have contacted this registry, {needed} required"
             ),
             Self::SealsMissing { missing } => write!(f, "waiting for seal responses: {missing} outstanding"),
-            Self::Lacking { lack, vetoes } => {
+            Self::Lacking { blocker: lack, seal_refusals: vetoes } => {
                 lack.fmt(f)?;
                 vetoes.iter().try_for_each(|NodeObjection { node, why }| {
                     write!(f, "; {node} has not sealed yet: {why}")
@@ -221,14 +232,17 @@ pub enum RecoveryBlocker {
         /// Code and text of the [`RecoveryObstacle`].
         why: Notice,
         /// Whether validators contradict one another, which does not resolve by itself.
-        contradiction: bool,
+        #[serde(rename = "contradiction")]
+        is_validator_contradiction: bool,
     },
     /// The survivors lack a block that is known to be final.
     FinalBlocks {
         /// Height of the highest block that is known to be final.
-        certified: Height,
+        #[serde(rename = "certified")]
+        highest_certified_height: Height,
         /// Height of the block from which the survivors would continue.
-        base: Height,
+        #[serde(rename = "base")]
+        survivors_resume_height: Height,
     },
     /// The record would succeed a later epoch than the ballot seals.
     EpochUnsealed {
@@ -249,25 +263,32 @@ pub enum RecoveryBlocker {
         /// Size of the validator set.
         validators: usize,
         /// How many of the survivors may lie without harm.
-        margin: i64,
+        #[serde(rename = "margin")]
+        tolerated_lying_survivors: i64,
         /// Margin that `RECOVERY_TRUST` requires.
-        needed: i64,
+        #[serde(rename = "needed")]
+        required_liar_tolerance: i64,
     },
     /// Too few sealed validators are reachable to acknowledge the draft.
     Acknowledgements {
         /// Number of sealed validators that are reachable.
-        reachable: usize,
+        #[serde(rename = "reachable")]
+        reachable_sealed_validators: usize,
         /// Number of sealed validators that must acknowledge.
-        needed: usize,
+        #[serde(rename = "needed")]
+        required_acknowledgements: usize,
     },
     /// The new validators would not form a quorum at once.
     Voting {
         /// Number of new validators that could vote at once.
-        voting: usize,
+        #[serde(rename = "voting")]
+        new_validators_ready: usize,
         /// Size of the new validator set.
-        validators: usize,
+        #[serde(rename = "validators")]
+        new_validator_count: usize,
         /// Quorum of the new validators.
-        quorum: usize,
+        #[serde(rename = "quorum")]
+        new_quorum: usize,
     },
     /// Too few nodes exist to fill every seat of the old set.
     Replacements {
@@ -290,7 +311,10 @@ impl RecoveryBlocker {
     /// Returns whether an operator must investigate, because no returning or new node can help.
     pub(super) fn needs_investigation(&self) -> bool {
         match self {
-            Self::Obstacle { contradiction, .. } => *contradiction,
+            Self::Obstacle {
+                is_validator_contradiction: contradiction,
+                ..
+            } => *contradiction,
             Self::RecordSize { .. } => true,
             _ => false,
         }
@@ -300,7 +324,7 @@ impl RecoveryBlocker {
 impl From<RecoveryObstacle> for RecoveryBlocker {
     fn from(obstacle: RecoveryObstacle) -> Self {
         Self::Obstacle {
-            contradiction: matches!(
+            is_validator_contradiction: matches!(
                 obstacle,
                 RecoveryObstacle::ConflictingHeads { .. }
                     | RecoveryObstacle::ConflictingLocks { .. }
@@ -310,8 +334,8 @@ impl From<RecoveryObstacle> for RecoveryBlocker {
     }
 }
 
-impl From<DraftError> for RecoveryBlocker {
-    fn from(error: DraftError) -> Self {
+impl From<RecoveryDraftError> for RecoveryBlocker {
+    fn from(error: RecoveryDraftError) -> Self {
         let why = Notice::new(error.code(), error);
         Self::Draft { why }
     }
@@ -322,10 +346,13 @@ impl fmt::Display for RecoveryBlocker {
         match self {
             Self::Obstacle {
                 why,
-                contradiction: true,
+                is_validator_contradiction: true,
             } => write!(f, "{why}: recovery halted, the evidence is in the log"),
             Self::Obstacle { why, .. } => why.fmt(f),
-            Self::FinalBlocks { certified, base } => write!(
+            Self::FinalBlocks {
+                highest_certified_height: certified,
+                survivors_resume_height: base,
+            } => write!(
                 f,
                 "the survivors would continue from block {base} without final block {certified}, so their disks are old copies"
             ),
@@ -337,21 +364,24 @@ impl fmt::Display for RecoveryBlocker {
             Self::Margin {
                 survivors,
                 validators,
-                margin,
-                needed,
+                tolerated_lying_survivors: margin,
+                required_liar_tolerance: needed,
             } => write!(
                 f,
                 "{survivors} of {validators} validators respond, which tolerates {margin} Byzantine among them; \
                  RECOVERY_TRUST=byzantine requires {needed}, or an operator's decision"
             ),
-            Self::Acknowledgements { reachable, needed } => write!(
+            Self::Acknowledgements {
+                reachable_sealed_validators: reachable,
+                required_acknowledgements: needed,
+            } => write!(
                 f,
                 "{reachable} of the sealed validators are reachable, {needed} must acknowledge"
             ),
             Self::Voting {
-                voting,
-                validators,
-                quorum,
+                new_validators_ready: voting,
+                new_validator_count: validators,
+                new_quorum: quorum,
             } => write!(
                 f,
                 "{voting} of the {validators} new validators could vote immediately (quorum {quorum}): more replacements must \

@@ -10,7 +10,7 @@ use axolotl_common::{
         MAX_EPOCH_STEP, MAX_RECORD_BYTES, check_members, check_planned, leaves_room_for_recovery,
     },
     recovery::{
-        StatedLock, Statement, ValidatorSets, check_acknowledgements, check_draft,
+        SealStatement, StatedLock, ValidatorSets, check_acknowledgements, check_draft,
         check_governing_acknowledgements,
     },
 };
@@ -19,12 +19,12 @@ use super::KnownEpochs;
 
 /// The head and the lock that a validator reported in its last statement or preview.
 #[derive(Clone, Debug)]
-pub(super) struct StatedPosition {
+pub(super) struct ReportedHeadAndLock {
     /// Height of the head, and round of the lock above it. A recovery continues from the validator
     /// for which this pair is highest.
     pub(super) head_and_lock_round: (Height, Option<Round>),
     /// The planned record in the locked block, if it is a valid successor of the epoch in force.
-    pub(super) locked_record: Option<Box<SignedRecord>>,
+    pub(super) record_in_locked_block: Option<Box<SignedRecord>>,
 }
 
 /// Returns whether a record is too large for nodes to accept, or too costly to verify.
@@ -46,7 +46,7 @@ impl KnownEpochs<'_> {
         let chain = &self.chain;
         let record = &signed.record;
 
-        let Some(old_set) = self.set_of_record(record.succeeds) else {
+        let Some(old_set) = self.set_of_record(record.predecessor_hash) else {
             return false;
         };
         if old_set.epoch() < self.in_force {
@@ -82,16 +82,16 @@ impl KnownEpochs<'_> {
     /// `locked_record`. Only the nodes that stage that block can check whether it really does.
     pub(super) fn stated_position(
         &self,
-        statement: &Statement,
+        statement: &SealStatement,
         locked_record: Option<Box<SignedRecord>>,
-    ) -> StatedPosition {
+    ) -> ReportedHeadAndLock {
         let lock = statement.lock.as_ref();
         let valid_record = locked_record
             .filter(|signed| lock.is_some_and(|lock| self.could_be_carried_by(lock, signed)));
 
-        StatedPosition {
-            head_and_lock_round: (statement.head, lock.map(|lock| lock.proof.round)),
-            locked_record: valid_record,
+        ReportedHeadAndLock {
+            head_and_lock_round: (statement.head, lock.map(|lock| lock.proof_of_lock.round)),
+            record_in_locked_block: valid_record,
         }
     }
 
@@ -102,8 +102,8 @@ impl KnownEpochs<'_> {
         };
 
         let number = signed.record.number;
-        let height = lock.proof.height;
-        lock.carries == Some(number)
+        let height = lock.proof_of_lock.height;
+        lock.carried_record_epoch == Some(number)
             && signed.size() < MAX_RECORD_BYTES
             && leaves_room_for_recovery(number, self.in_force)
             && check_planned(&self.chain, self.authorities, set, height, signed).is_ok()
@@ -114,7 +114,7 @@ impl KnownEpochs<'_> {
     pub(super) fn sets_with(&self, planned: &SignedRecord) -> Option<ValidatorSets> {
         let record = &planned.record;
         let set_in_force = self.set_in_force()?;
-        if record.succeeds != set_in_force.record_hash() {
+        if record.predecessor_hash != set_in_force.record_hash() {
             return None;
         }
 

@@ -6,13 +6,16 @@ use std::collections::BTreeMap;
 use axolotl_common::{
     Epoch, EpochRecord, Member, PublicKey, ValidatorSet,
     membership::RecordKind,
-    recovery::{Acknowledgement, Handover, SignedStatement, Statement, check_draft, min_survivors},
+    recovery::{
+        DraftAcknowledgement, EpochHandover, SealStatement, SignedSealStatement, check_draft,
+        min_survivors,
+    },
     registry_api::{Directive, RecoveryPhase},
     sim_assert,
 };
 
 use super::{
-    ANSWER_TIMEOUT, ClusterView, DIRECTIVE_RETRY_INTERVAL, KnownEpochs, RecoveryStep,
+    ANSWER_TIMEOUT, DIRECTIVE_RETRY_INTERVAL, KnownEpochs, RecoveryClusterView, RecoveryStep,
     RecoveryWrite, STAGING_TIMEOUT,
     draft::{self, ReachableKeys},
     machine::{DraftInStaging, Recovery, SentDirective},
@@ -21,7 +24,7 @@ use super::{
 use crate::{
     Now, mutant,
     types::{
-        milestone::{BallotReason, RecoveryMilestone, StagingProgress},
+        milestone::{DraftStagingProgress, RecoveryBallotReason, RecoveryMilestone},
         recovery_state::RecoveryIntent,
     },
 };
@@ -31,7 +34,7 @@ impl Recovery {
     /// statements, and stages a draft once the statements suffice.
     pub(super) fn advance_sealing(
         &mut self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         intent: RecoveryIntent,
         now: Now,
     ) -> RecoveryStep {
@@ -50,8 +53,8 @@ impl Recovery {
             let milestone = RecoveryMilestone::NodeSealed {
                 node: cluster.nodes.get(&author).map(|node| node.label().clone()),
                 key: author,
-                epoch: signed.statement.sealed,
-                height: signed.statement.head,
+                sealed_through_epoch: signed.statement.sealed_epoch,
+                head_height: signed.statement.head,
             };
             return RecoveryStep::Write {
                 change: RecoveryWrite::Statement(Box::new(signed)),
@@ -67,11 +70,11 @@ impl Recovery {
         // The first seal is the irreversible step, so only steady members are asked for it. Once a
         // member has sealed, or the operator forces the recovery, every reachable member is asked.
         let (reachable, steady) = self.reachable_and_steady_members(cluster, &intent, now);
-        let statements = &self.durable.statements;
+        let statements = &self.durable.seal_statements;
         let has_stored_seal = statements
             .values()
-            .any(|signed| signed.statement.sealed >= cluster.epochs.in_force);
-        let members_to_seal = if has_stored_seal || intent.forced {
+            .any(|signed| signed.statement.sealed_epoch >= cluster.epochs.in_force);
+        let members_to_seal = if has_stored_seal || intent.accepts_block_loss {
             &reachable
         } else {
             &steady
@@ -115,7 +118,7 @@ impl Recovery {
         let directive = Directive::Seal {
             ballot: intent.ballot,
             epoch: intent.epoch,
-            forced: intent.forced,
+            is_data_loss_accepted: intent.accepts_block_loss,
         };
         let kind = SentDirective::Seal(intent.ballot);
         Self::send_or_wait(self.due_directives(
@@ -131,7 +134,7 @@ impl Recovery {
     /// from the stored statements.
     fn make_draft(
         &self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         intent: &RecoveryIntent,
         reachable_members: &ReachableKeys,
         now: Now,
@@ -143,7 +146,7 @@ impl Recovery {
             ballot: intent.ballot,
             hash: record.hash(&epochs.chain),
             record,
-            block_holders,
+            adopted_block_sources: block_holders,
             acknowledgement_count: 0,
             last_progress_at: now,
         };
@@ -154,7 +157,7 @@ impl Recovery {
 
         // Reuse a staged draft unchanged in two cases. After a takeover, the lost registry may have
         // signed that draft. And if the draft is binding, its nodes will acknowledge no other.
-        if !intent.forced
+        if !intent.accepts_block_loss
             && let Some(staged) = self.answers.newest_staged_draft(is_valid)
             && (intent.take_over || epochs.is_draft_binding(&staged.draft))
             && !mutant!(StagedDraftDropped)
@@ -167,23 +170,23 @@ impl Recovery {
         // nodes that staged the block may be bound to it, and they can serve it even if the
         // validators that were locked on it are lost.
         let staged_handover = self.answers.handover_of_staged_block(
-            |key| intent.forced && self.reachable_nodes.contains_key(key),
+            |key| intent.accepts_block_loss && self.reachable_nodes.contains_key(key),
             is_valid,
         );
-        let mut signed_statements = self.durable.statements.clone();
+        let mut signed_statements = self.durable.seal_statements.clone();
         if let Some(handover) = staged_handover {
             add_locks_of_handover(&mut signed_statements, handover);
         }
 
-        let statements: Vec<&Statement> = signed_statements
+        let statements: Vec<&SealStatement> = signed_statements
             .values()
             .map(|signed| &signed.statement)
             .filter(|statement| {
-                statement.sealed >= epochs.in_force && statement.ballot <= intent.ballot
+                statement.sealed_epoch >= epochs.in_force && statement.ballot <= intent.ballot
             })
             .collect();
         let reachable_nodes: ReachableKeys = self.reachable_nodes.keys().copied().collect();
-        let staged_block = staged_handover.map(|handover| handover.base);
+        let staged_block = staged_handover.map(|handover| handover.base_block_hash);
         let prospect =
             draft::check_feasibility(cluster, intent, &statements, &reachable_nodes, staged_block)?;
         let record = draft::build_record(cluster, intent, &prospect, &signed_statements)?;
@@ -191,7 +194,7 @@ impl Recovery {
         let block_holders = if staged_handover.is_some() {
             reachable_members.iter().copied().collect()
         } else {
-            prospect.assessment.block_holders
+            prospect.assessment.adopted_block_holders
         };
         Ok(start_staging(record, block_holders))
     }
@@ -201,14 +204,14 @@ impl Recovery {
     /// fork the chain.
     pub(super) fn check_no_unknown_record(
         &self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         intent: &RecoveryIntent,
     ) -> Result<(), RecoveryBlocker> {
         let epochs = &cluster.epochs;
 
         // One Byzantine validator can invent a report that no known authority has signed. So such
         // reports hold up only a takeover, and only until the operator accepts data loss.
-        let heeds_unsigned_reports = intent.take_over && !intent.forced;
+        let heeds_unsigned_reports = intent.take_over && !intent.accepts_block_loss;
 
         for member in Self::sets_to_seal(cluster, intent).flat_map(ValidatorSet::members) {
             let key = &member.public_key;
@@ -231,14 +234,15 @@ impl Recovery {
     fn unauthenticated_epoch(&self, epochs: &KnownEpochs<'_>, key: &PublicKey) -> Option<Epoch> {
         let answers = self.answers.of(key)?;
 
-        let knows_predecessor_of_draft = answers
-            .staged_draft
-            .as_ref()
-            .is_some_and(|staged| epochs.set_of_record(staged.draft.succeeds).is_some());
+        let knows_predecessor_of_draft = answers.staged_draft.as_ref().is_some_and(|staged| {
+            epochs
+                .set_of_record(staged.draft.predecessor_hash)
+                .is_some()
+        });
         let unknown_draft = if knows_predecessor_of_draft {
             None
         } else {
-            answers.staged_epoch
+            answers.staged_draft_epoch
         };
 
         let highest = unknown_draft.max(answers.epoch_of_unknown_owners)?;
@@ -249,7 +253,7 @@ impl Recovery {
     /// acknowledged it, returns the write that signs the record.
     fn stage(
         &mut self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         intent: RecoveryIntent,
         now: Now,
     ) -> RecoveryStep {
@@ -261,10 +265,11 @@ impl Recovery {
             "the draft is staged under the current ballot"
         );
 
-        let Some(old_set) = cluster.epochs.set_of_record(draft.record.succeeds) else {
+        let Some(old_set) = cluster.epochs.set_of_record(draft.record.predecessor_hash) else {
             // The draft succeeds a planned record that was known only from a survivor's lock, and
             // no reachable survivor reports that record any more. Start again under a new ballot.
-            let reopen = |start| self.open_ballot(intent, start, BallotReason::StagingStuck);
+            let reopen =
+                |start| self.open_ballot(intent, start, RecoveryBallotReason::StagingStuck);
             return self.current_start().map_or(RecoveryStep::Wait, reopen);
         };
         if let Some(start) = self.current_start()
@@ -286,7 +291,7 @@ impl Recovery {
             .map(|member| member.public_key)
             .collect();
 
-        let mut acknowledgements: Vec<Acknowledgement> = participants
+        let mut acknowledgements: Vec<DraftAcknowledgement> = participants
             .iter()
             .filter_map(|key| self.answers.acknowledgement(key))
             .filter(|ack| ack.ballot == draft.ballot)
@@ -331,13 +336,13 @@ impl Recovery {
         // A new ballot makes the draft again, and can then choose among the nodes that are left.
         let is_stuck = now.saturating_sub(draft.last_progress_at) >= STAGING_TIMEOUT;
         if is_stuck && let Some(start) = self.current_start() {
-            return self.open_ballot(intent, start, BallotReason::StagingStuck);
+            return self.open_ballot(intent, start, RecoveryBallotReason::StagingStuck);
         }
 
         let directive = Directive::Stage {
             ballot: draft.ballot,
             draft: Box::new(draft.record.clone()),
-            holders: draft.block_holders.clone(),
+            adopted_block_holders: draft.adopted_block_sources.clone(),
         };
         let kind = SentDirective::Stage(draft.ballot);
         Self::send_or_wait(self.due_directives(
@@ -350,9 +355,13 @@ impl Recovery {
     }
 
     /// Returns those of these nodes that refused their last directive, with their reasons.
-    fn refusals(&self, cluster: &ClusterView<'_>, keys: &[PublicKey]) -> Vec<NodeObjection> {
+    fn refusals(
+        &self,
+        cluster: &RecoveryClusterView<'_>,
+        keys: &[PublicKey],
+    ) -> Vec<NodeObjection> {
         let refusal_of = |key| {
-            let why = self.answers.of(key)?.refusal.clone()?;
+            let why = self.answers.of(key)?.last_directive_refusal.clone()?;
             let node = cluster.nodes.get(key)?.label().clone();
             Some(NodeObjection { node, why })
         };
@@ -363,10 +372,10 @@ impl Recovery {
 /// Adds the statements of `handover` that have a lock. Each replaces the stored statement of its
 /// author, unless the stored one has a higher head.
 fn add_locks_of_handover(
-    statements: &mut BTreeMap<PublicKey, SignedStatement>,
-    handover: &Handover,
+    statements: &mut BTreeMap<PublicKey, SignedSealStatement>,
+    handover: &EpochHandover,
 ) {
-    for signed in &handover.statements {
+    for signed in &handover.seal_statements {
         let earlier = &signed.statement;
         let has_higher_head_since = statements
             .get(&earlier.author)
@@ -379,11 +388,11 @@ fn add_locks_of_handover(
 
 /// Returns why a draft must give way to a new one under a higher ballot, if it must.
 fn reason_to_replace_draft(
-    cluster: &ClusterView<'_>,
+    cluster: &RecoveryClusterView<'_>,
     intent: &RecoveryIntent,
     record: &EpochRecord,
     old_set: &ValidatorSet,
-) -> Option<BallotReason> {
+) -> Option<RecoveryBallotReason> {
     // After a takeover, the lost registry may have signed this draft, so it may be in force
     // somewhere. A binding draft cannot be replaced either: its nodes will acknowledge no other.
     if intent.take_over || cluster.epochs.is_draft_binding(record) {
@@ -392,17 +401,18 @@ fn reason_to_replace_draft(
 
     let is_revoked_newcomer = |member: &Member| {
         let node = cluster.nodes.get(&member.public_key);
-        node.is_some_and(|node| node.is_revoked) && !old_set.contains(&member.public_key)
+        node.is_some_and(|node| node.is_seat_approval_revoked)
+            && !old_set.contains(&member.public_key)
     };
     if record.members.iter().any(is_revoked_newcomer) {
-        return Some(BallotReason::MemberRevoked);
+        return Some(RecoveryBallotReason::MemberRevoked);
     }
 
     // Check the base again, because a higher certificate may have arrived since the draft was made.
     if let Some(handover) = &record.handover {
-        let base = (record.base_height, handover.base);
+        let base = (record.base_height, handover.base_block_hash);
         if draft::check_base(cluster, intent, old_set.epoch(), base).is_err() {
-            return Some(BallotReason::StagingStuck);
+            return Some(RecoveryBallotReason::StagingStuck);
         }
     }
     None
@@ -413,8 +423,8 @@ fn staging_progress(
     record: &EpochRecord,
     old_set: &ValidatorSet,
     set_in_force: &ValidatorSet,
-    acknowledgements: &[Acknowledgement],
-) -> StagingProgress {
+    acknowledgements: &[DraftAcknowledgement],
+) -> DraftStagingProgress {
     let count_staged = |members: &[Member]| {
         members
             .iter()
@@ -426,7 +436,7 @@ fn staging_progress(
         _ => min_survivors(set),
     };
 
-    // Both earlier sets need enough acknowledgements, but `StagingProgress` holds the counts of
+    // Both earlier sets need enough acknowledgements, but `DraftStagingProgress` holds the counts of
     // only one. Use the set in force as long as it falls short, and then the old set.
     let earlier_set = if count_staged(set_in_force.members()) < needed_from(set_in_force) {
         set_in_force
@@ -435,16 +445,16 @@ fn staging_progress(
     };
 
     let new_validators = record.members.len();
-    StagingProgress {
+    DraftStagingProgress {
         epoch: record.number,
         new_validators,
-        new_staged: count_staged(&record.members),
-        new_needed: old_set.rule().quorum(new_validators),
-        old_staged: count_staged(earlier_set.members()),
-        old_needed: needed_from(earlier_set),
+        new_validators_staged: count_staged(&record.members),
+        new_validators_needed: old_set.rule().quorum(new_validators),
+        old_validators_staged: count_staged(earlier_set.members()),
+        old_validators_needed: needed_from(earlier_set),
     }
 }
 
-fn has_acknowledged(acknowledgements: &[Acknowledgement], key: &PublicKey) -> bool {
+fn has_acknowledged(acknowledgements: &[DraftAcknowledgement], key: &PublicKey) -> bool {
     acknowledgements.iter().any(|ack| ack.member == *key)
 }

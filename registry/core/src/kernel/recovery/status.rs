@@ -8,7 +8,7 @@ use axolotl_common::{
 };
 
 use super::{
-    ClusterView, NodeView,
+    RecoveryClusterView, RecoveryNodeView,
     machine::Recovery,
     report::{NodeObjection, RecoveryAdvice, RecoveryBlocker, RecoverySummary},
 };
@@ -19,17 +19,24 @@ impl Recovery {
     /// its statement that it has sealed the epoch.
     pub(super) fn is_survivor(
         &self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         set: &ValidatorSet,
         key: &PublicKey,
     ) -> bool {
-        let statement = self.durable.statements.get(key);
-        cluster.nodes.get(key).is_some_and(NodeView::is_reachable)
-            || statement.is_some_and(|signed| signed.statement.sealed >= set.epoch())
+        let statement = self.durable.seal_statements.get(key);
+        cluster
+            .nodes
+            .get(key)
+            .is_some_and(RecoveryNodeView::is_reachable)
+            || statement.is_some_and(|signed| signed.statement.sealed_epoch >= set.epoch())
     }
 
     /// Returns how many members of `set` count as survivors.
-    pub(super) fn count_survivors(&self, cluster: &ClusterView<'_>, set: &ValidatorSet) -> usize {
+    pub(super) fn count_survivors(
+        &self,
+        cluster: &RecoveryClusterView<'_>,
+        set: &ValidatorSet,
+    ) -> usize {
         set.members()
             .iter()
             .filter(|member| self.is_survivor(cluster, set, &member.public_key))
@@ -39,7 +46,7 @@ impl Recovery {
     /// Sets the status, with the counts of the epoch in force and without advice.
     pub(super) fn set_status(
         &mut self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         phase: RecoveryPhase,
         summary: &RecoverySummary,
     ) {
@@ -53,11 +60,11 @@ impl Recovery {
             phase,
             epoch: set.epoch(),
             ballot: intent.map(|intent| intent.ballot.to_string()),
-            validators: set.len(),
+            validator_count: set.len(),
             quorum: set.quorum(),
-            survivors,
-            needed: min_survivors(set),
-            margin: safety_margin(survivors, set),
+            survivor_count: survivors,
+            required_survivors: min_survivors(set),
+            tolerated_liars: safety_margin(survivors, set),
             summary: summary.into(),
             advice: None,
             steps: Vec::new(),
@@ -75,7 +82,7 @@ impl Recovery {
     /// newest store.
     pub(super) fn show_doubtful_store(
         &mut self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         reason: &RecoverySummary,
     ) {
         self.set_status(cluster, RecoveryPhase::Waiting, reason);
@@ -84,7 +91,7 @@ impl Recovery {
         let can_take_over = self
             .status
             .as_ref()
-            .is_some_and(|status| status.survivors >= status.quorum);
+            .is_some_and(|status| status.survivor_count >= status.quorum);
         let advice = if can_take_over {
             RecoveryAdvice::OneRegistry
         } else {
@@ -98,7 +105,7 @@ impl Recovery {
     /// Shows that the recovery waits for validators to return.
     pub(super) fn show_missing_survivors(
         &mut self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         reason: &RecoverySummary,
     ) {
         self.set_status(cluster, RecoveryPhase::Waiting, reason);
@@ -111,14 +118,16 @@ impl Recovery {
     /// survivors and the usual remedies fall short. Returns whether it has set the status.
     pub(super) fn try_show_unfit_disks(
         &mut self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         set: &ValidatorSet,
     ) -> bool {
-        if cluster.unfit_validators.is_empty() {
+        if cluster.validators_unfit_to_vote.is_empty() {
             return false;
         }
-        let Some(RecoverySummary::TooFew { missing, absent }) =
-            self.survivor_shortage(cluster, set)
+        let Some(RecoverySummary::TooFew {
+            additional_survivors_needed: missing,
+            potential_survivors: absent,
+        }) = self.survivor_shortage(cluster, set)
         else {
             return false;
         };
@@ -142,8 +151,11 @@ impl Recovery {
             return false;
         }
 
-        let nodes = cluster.unfit_validators.clone();
-        let summary = RecoverySummary::UnfitDisks { nodes, certified };
+        let nodes = cluster.validators_unfit_to_vote.clone();
+        let summary = RecoverySummary::UnfitDisks {
+            nodes,
+            highest_certified_height: certified,
+        };
         self.set_status(cluster, RecoveryPhase::Waiting, &summary);
         self.advise(RecoveryAdvice::Restore {
             platform: cluster.platform,
@@ -155,7 +167,7 @@ impl Recovery {
     /// without an operator; otherwise the recovery is shown as waiting, with advice.
     pub(super) fn show_blocker(
         &mut self,
-        cluster: &ClusterView<'_>,
+        cluster: &RecoveryClusterView<'_>,
         intent: &RecoveryIntent,
         set: &ValidatorSet,
         phase: RecoveryPhase,
@@ -164,8 +176,8 @@ impl Recovery {
         self.survivors_lack_final_block = matches!(blocker, RecoveryBlocker::FinalBlocks { .. });
         if blocker.needs_investigation() || self.survivors_lack_final_block {
             let summary = RecoverySummary::Lacking {
-                lack: blocker,
-                vetoes: Vec::new(),
+                blocker,
+                seal_refusals: Vec::new(),
             };
             self.set_status(cluster, RecoveryPhase::Waiting, &summary);
             self.advise(if self.survivors_lack_final_block {
@@ -178,7 +190,7 @@ impl Recovery {
             return;
         }
 
-        if !intent.forced && self.try_show_unfit_disks(cluster, set) {
+        if !intent.accepts_block_loss && self.try_show_unfit_disks(cluster, set) {
             return;
         }
 
@@ -189,15 +201,15 @@ impl Recovery {
             RecoveryBlocker::Replacements { .. } | RecoveryBlocker::Voting { .. }
         );
         if let Some(shortage) = self.survivor_shortage(cluster, set)
-            && !(intent.forced && lacks_replacements)
+            && !(intent.accepts_block_loss && lacks_replacements)
         {
             self.show_missing_survivors(cluster, &shortage);
             return;
         }
 
         let summary = RecoverySummary::Lacking {
-            lack: blocker,
-            vetoes: self.current_vetoes(intent, set),
+            blocker,
+            seal_refusals: self.current_vetoes(intent, set),
         };
         if lacks_replacements && !cluster.expects_replacements {
             self.set_status(cluster, RecoveryPhase::Waiting, &summary);

@@ -14,9 +14,9 @@ use crate::{
     Now,
     features::scaling::{observers::ObserverFleet, spares::SpareLimits},
     kernel::planner::{
-        desired::{DesiredCluster, DesiredState},
+        desired::{DesiredCluster, DesiredNodeState},
         observed::{
-            Candidate, CandidateStage, ObservedCluster, ObservedInstance, PendingChange, Seat,
+            Candidate, CandidateStage, ObservedCluster, ObservedInstance, PendingEpochChange, Seat,
             ValidatorCondition,
         },
         permits::Inhibitor,
@@ -37,7 +37,7 @@ pub(crate) const JOIN: Duration = Duration::from_millis(1_000);
 
 pub(crate) fn rules(max: usize) -> ClusterRules {
     ClusterRules {
-        max_nodes: max,
+        max_validators: max,
         ..ClusterRules::for_validators(4)
     }
 }
@@ -217,7 +217,7 @@ impl World {
             Life::Running { .. } if self.votes(number) => ValidatorCondition::Live,
             Life::Running { .. } | Life::Crashed { .. } => ValidatorCondition::Waiting {
                 why: NodeStateReason::NotVotingYet,
-                until: None,
+                reevaluate_at: None,
             },
             Life::Stopped { at } => failed(
                 NodeStateReason::Stopped {
@@ -241,8 +241,8 @@ impl World {
 
     pub(crate) fn desired(&self) -> DesiredCluster {
         let wish = |node: &Node| match node.life {
-            Life::Stopped { .. } => DesiredState::Stopped(DeliberateStop::ByHand),
-            _ => DesiredState::Run,
+            Life::Stopped { .. } => DesiredNodeState::Stopped(DeliberateStop::ByHand),
+            _ => DesiredNodeState::Run,
         };
         let nodes = self.nodes.iter();
         DesiredCluster {
@@ -265,13 +265,13 @@ impl World {
         let seats = self.set.iter().map(|number| Seat {
             zone: zone(number),
             member: member(*number),
-            number: *number,
+            node_number: *number,
             condition: self.condition(*number),
             is_leader: self.set.first() == Some(number),
             last_seen_at: (!self.deaf && self.speaks(*number)).then_some(self.now),
             has_recent_report: !self.deaf && self.speaks(*number),
             is_catching_up: false,
-            lost_votes: None,
+            undelivered_votes: None,
             is_instance_running: Some(self.nodes.get(number).is_some_and(runs)),
             instance: Some(NodeId::numbered(*number)),
         });
@@ -286,7 +286,7 @@ impl World {
             .map(|(number, node)| Candidate {
                 zone: node.zone.clone(),
                 label: NodeId::numbered(*number),
-                number: *number,
+                node_number: *number,
                 member: Some(member(*number)),
                 stage: if self.votes(*number) {
                     CandidateStage::Ready
@@ -302,13 +302,13 @@ impl World {
         let places = self.nodes.iter().map(|(number, node)| ObservedInstance {
             hung_since: None,
             label: NodeId::numbered(*number),
-            number: *number,
+            node_number: *number,
             origin: node.origin,
             is_running: runs(node),
             is_leader: false,
             has_or_gets_seat: self.in_a_set(*number),
-            is_absent: false,
-            has_data: true,
+            is_missing_from_runtime: false,
+            has_node_data: true,
             removal_reason: (!self.in_a_set(*number) && matches!(node.life, Life::Silent { .. }))
                 .then_some(RemovalReason::Silent)
                 .filter(|_| node.origin == InstanceOrigin::Registry),
@@ -319,14 +319,14 @@ impl World {
             owners: None,
             unapproved_nodes: Vec::new(),
             rules: self.rules.clone(),
-            runs_nodes: true,
+            runtime_starts_nodes: true,
             inhibitors: Vec::from_iter(self.last_stop.map(|at| Inhibitor::GracePeriod {
                 until: at + STOP_GRACE,
             })),
             genesis_formation: None,
             quorum_rule: rule,
             seats,
-            pending_change: self.pending.as_ref().map(|_| PendingChange {
+            pending_change: self.pending.as_ref().map(|_| PendingEpochChange {
                 epoch: Epoch(1),
                 members: Vec::new(),
                 replaceable_at: Now::MAX,
@@ -338,14 +338,14 @@ impl World {
             recovery: None,
             candidates,
             instances: places.collect(),
-            dismissed_nodes: Vec::new(),
+            operator_removed_nodes: Vec::new(),
             nodes_serving_history: Vec::new(),
             living_node_count: self
                 .nodes
                 .values()
                 .filter(|node| !matches!(node.life, Life::Stopped { .. }))
                 .count(),
-            swap_deferral: None,
+            undelivered_votes_swap_deferral: None,
         };
         PlanInput {
             kernel,
@@ -407,7 +407,7 @@ impl World {
             );
             prop_assert!(
                 observed.kernel.living_node_count + spawns
-                    <= self.rules.max_nodes + self.rules.spare_nodes + 1,
+                    <= self.rules.max_validators + self.rules.spare_nodes + 1,
                 "above MAX_NODES"
             );
         }
@@ -436,7 +436,7 @@ impl World {
                 "{living} living of {} members",
                 members.len()
             );
-            prop_assert!(members.len() <= self.rules.max_nodes);
+            prop_assert!(members.len() <= self.rules.max_validators);
             prop_assert!(
                 failed == 0 || members.len() <= self.set.len(),
                 "raised while {failed} are failed"

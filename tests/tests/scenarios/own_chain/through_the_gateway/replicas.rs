@@ -316,7 +316,7 @@ impl NodeHandle for Replica {
         let (key, spec) = (validator().public(), self.chain.spec());
         let status = json!({
             "public_key": key, "peer_id": key.peer_id(), "volume_id": VolumeId([1; 16]), "incarnation": 1, "version": "0",
-            "chain_id": spec.chain_id(), "genesis_hash": spec.chain.genesis, "height": self.height(), "epoch": 0, "round": 0,
+            "chain_id": spec.chain_id(), "genesis_hash": spec.chain.genesis_hash, "height": self.height(), "epoch": 0, "round": 0,
             "is_validator": true, "voting": true, "syncing": false, "ready": true, "peers": 3, "reachable": [],
             "tx_pool_size": self.pool.len(),
         });

@@ -159,7 +159,7 @@ impl Consortium {
         self.run(&propose).await?;
         let status: StatusResponse = self.cluster.get("/status").await?;
         let params = status.params.context("no parameters")?;
-        let record = params.pending.context("no proposal")?.record;
+        let record = params.pending.context("no proposal")?.record_hash;
         for owner in 1..OWNERS {
             let node = self.client(owner)?;
             let approve = format!(
@@ -195,7 +195,7 @@ impl Consortium {
         wait::until(&format!("a spare of {name}"), START, async || {
             let owners = cluster.get::<StatusResponse>("/status").await?.owners;
             let found = owners.iter().find(|one| one.name.to_string() == name);
-            ensure!(found.is_some_and(|one| one.spares == 1), "{owners:?}");
+            ensure!(found.is_some_and(|one| one.spare_count == 1), "{owners:?}");
             Ok(())
         })
         .await

@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 use axolotl_chain::{ServedBlock, SnapshotAnswer};
 use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::{
-    BlockProof, ChainId, Epoch, Height, KeyPair, SignedRecord, genesis::DEV_CHAIN_ID,
+    ChainId, Epoch, FinalityProof, Height, KeyPair, SignedRecord, genesis::DEV_CHAIN_ID,
     membership::RecordKind,
 };
 use axolotl_ledger::{Block, snapshot::Part};
@@ -285,14 +285,14 @@ impl Liar {
                 served.block = Block::new(header, transactions, block.requests).encode();
             }
             Lie::Certificate => {
-                if let BlockProof::Certificate(certificate) = &mut served.proof {
+                if let FinalityProof::Certificate(certificate) = &mut served.proof {
                     for (_, signature) in &mut certificate.signatures {
                         signature.0[0] ^= 1;
                     }
                 }
             }
             Lie::Record => {
-                for signed in &mut served.records {
+                for signed in &mut served.epoch_records {
                     let member = signed.record.members.last_mut()?;
                     member.public_key = KeyPair::from_seed(&[7; 32]).public();
                 }

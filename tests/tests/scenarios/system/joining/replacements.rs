@@ -54,7 +54,7 @@ async fn replace(cluster: &mut Cluster, chain: &FilledChain, gone: &str) -> anyh
         ensure!(
             labels.len() == 4 && !labels.iter().any(|label| label == gone) && voting == 4,
             "{labels:?}, of which {voting} vote; about {:?}",
-            status.plan
+            status.planned_work
         );
         Ok(())
     })

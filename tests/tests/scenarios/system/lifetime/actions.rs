@@ -181,7 +181,7 @@ async fn take_out(site: &mut Site, verb: &str, dice: &mut Dice) -> anyhow::Resul
         status
             .owners
             .iter()
-            .all(|owner| owner.spares > 0 || Some(&owner.name) != node.owner.as_ref())
+            .all(|owner| owner.spare_count > 0 || Some(&owner.name) != node.owner.as_ref())
     });
     take_out_node(site, verb, dice.pick(&able)).await
 }
@@ -248,7 +248,7 @@ async fn refused(site: &Site, words: &str) -> anyhow::Result<()> {
             status.epoch,
             status.params,
             status.upgrade,
-            status.plan,
+            status.planned_work,
         )
     };
     let before = desired(site.status().await?);
@@ -310,7 +310,7 @@ async fn upgrade(site: &mut Site, number: u64) -> anyhow::Result<()> {
             .await?;
         let is_done = |status: &StatusResponse| {
             status.upgrade.as_ref().is_some_and(|upgrade| {
-                !upgrade.phase.is_active() && upgrade.upgraded == upgrade.nodes
+                !upgrade.phase.is_active() && upgrade.upgraded_count == upgrade.managed_node_count
             })
         };
         return site.until("the upgrade", is_done).await.map(drop);

@@ -58,13 +58,13 @@ fn check_whole(site: &Site, status: &StatusResponse) -> anyhow::Result<()> {
             "{} is {:?}: {:?}",
             node.id,
             node.state,
-            node.detail
+            node.state_explanation
         );
     }
     ensure!(
-        status.plan.is_empty() && status.recovery.is_none(),
+        status.planned_work.is_empty() && status.recovery.is_none(),
         "still to do: {:?} {:?}",
-        status.plan,
+        status.planned_work,
         status.recovery
     );
     ensure!(
@@ -72,13 +72,14 @@ fn check_whole(site: &Site, status: &StatusResponse) -> anyhow::Result<()> {
         "the number of validators is not the target"
     );
     ensure!(
-        status.spares.ready == site.deployment.spares(),
+        status.spares.ready_count == site.deployment.spares(),
         "{:?}",
         status.spares
     );
     // A replacement that was not needed is removed after a grace period, and is in no plan until then.
     ensure!(
-        !site.deployment.managed || status.nodes.len() == status.target_nodes + status.spares.ready,
+        !site.deployment.managed
+            || status.nodes.len() == status.target_nodes + status.spares.ready_count,
         "surplus nodes among {:?}",
         status.nodes.keys()
     );

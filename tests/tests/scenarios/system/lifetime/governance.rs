@@ -7,7 +7,7 @@
 mod dead_ends;
 
 use anyhow::{Context, ensure};
-use axolotl_common::registry_api::{ProposalState, ProposalStatus};
+use axolotl_common::registry_api::{GovernanceProposalState, GovernanceProposalStatus};
 use axolotl_tests::dice::Dice;
 
 use super::{
@@ -27,7 +27,7 @@ fn consortium(spares: usize) -> Deployment {
     }
 }
 
-async fn newest(site: &Site) -> anyhow::Result<ProposalStatus> {
+async fn newest(site: &Site) -> anyhow::Result<GovernanceProposalStatus> {
     site.status()
         .await?
         .proposals
@@ -39,9 +39,9 @@ async fn newest(site: &Site) -> anyhow::Result<ProposalStatus> {
 /// Waits until the newest proposal is in a state, with so many approvals.
 async fn reaches(
     site: &Site,
-    state: ProposalState,
+    state: GovernanceProposalState,
     approvals: usize,
-) -> anyhow::Result<ProposalStatus> {
+) -> anyhow::Result<GovernanceProposalStatus> {
     eventually(
         &format!("a proposal that is {state}, with {approvals} approvals"),
         async || {
@@ -60,8 +60,12 @@ async fn reaches(
 async fn approve(site: &Site, owners: impl IntoIterator<Item = usize>) -> anyhow::Result<()> {
     for owner in owners {
         eventually("an approval", async || {
-            let ProposalStatus { record, state, .. } = newest(site).await?;
-            if state != ProposalState::InForce {
+            let GovernanceProposalStatus {
+                record_hash: record,
+                state,
+                ..
+            } = newest(site).await?;
+            if state != GovernanceProposalState::InForce {
                 site.shell
                     .run(&format!(
                         "{REMOTE} owner approve {record} --key org{owner}.key"
@@ -80,7 +84,7 @@ pub(super) async fn carry(site: &Site) -> anyhow::Result<()> {
     eventually("the proposal to take force", async || {
         approve(site, 1..=site.status().await?.quorum).await?;
         let found = newest(site).await?;
-        ensure!(found.state == ProposalState::InForce, "{found}");
+        ensure!(found.state == GovernanceProposalState::InForce, "{found}");
         Ok(())
     })
     .await
@@ -152,14 +156,14 @@ pub(super) async fn interleave(site: &mut Site, dice: &mut Dice) -> anyhow::Resu
         eventually("the withdrawal", || site.operate("owners withdraw")).await?;
         let after = site
             .until("its record", |status| {
-                status.proposals[0].state == ProposalState::Withdrawn
+                status.proposals[0].state == GovernanceProposalState::Withdrawn
             })
             .await?;
         site.shell
             .refused(
                 &format!(
                     "{REMOTE} owner approve {} --key org3.key",
-                    after.proposals[0].record
+                    after.proposals[0].record_hash
                 ),
                 "record",
             )

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use axolotl_client::json_rpc::JsonRpc;
-use axolotl_common::registry_api::{NodeSelfStatus, StatusResponse, ZoneLoss};
+use axolotl_common::registry_api::{NodeSelfStatus, StatusResponse, ZoneLossEffect};
 use serde_json::json;
 
 use super::{shell::Kind, site::Site};
@@ -59,14 +59,14 @@ pub(super) async fn is_true(site: &Site) -> anyhow::Result<()> {
         .map(|zone| (zone.loss, &zone.validators));
     for (loss, lost) in status
         .readiness
-        .losses
+        .loss_forecasts
         .iter()
-        .map(|one| (one.loss, &one.nodes))
+        .map(|one| (one.loss, &one.assumed_lost_nodes))
         .chain(zones)
     {
         let left = voting.iter().filter(|node| !lost.contains(node)).count();
         ensure!(
-            (loss == ZoneLoss::Replacement) == (left >= status.quorum),
+            (loss == ZoneLossEffect::Replacement) == (left >= status.quorum),
             "{loss:?} without {lost:?}, while {voting:?} vote"
         );
     }

@@ -5,8 +5,8 @@ use axolotl_common::{
     NodeId,
     membership::RecordKind,
     registry_api::{
-        MembershipResponse, NodeLoss, NodeState, RecoveryPhase, RuntimeInfo, StatusResponse,
-        ZoneLoss,
+        MembershipResponse, NodeLossForecast, NodeState, RecoveryPhase, RuntimeInfo,
+        StatusResponse, ZoneLossEffect,
     },
 };
 use axolotl_tests::{Dice, damage, processes};
@@ -19,22 +19,22 @@ use super::{
 };
 
 /// Returns the losses of validators that the status speaks of. Earlier releases list none, but imply that one is tolerated.
-pub(super) fn node_losses(status: &StatusResponse) -> Vec<NodeLoss> {
-    if !status.readiness.losses.is_empty() {
-        return status.readiness.losses.clone();
+pub(super) fn node_losses(status: &StatusResponse) -> Vec<NodeLossForecast> {
+    if !status.readiness.loss_forecasts.is_empty() {
+        return status.readiness.loss_forecasts.clone();
     }
-    let single = validators(status).into_iter().map(|node| NodeLoss {
-        nodes: vec![node.id.clone()],
-        loss: ZoneLoss::Replacement,
-        reasons: Vec::new(),
+    let single = validators(status).into_iter().map(|node| NodeLossForecast {
+        assumed_lost_nodes: vec![node.id.clone()],
+        loss: ZoneLossEffect::Replacement,
+        operator_needed_reasons: Vec::new(),
     });
     single.collect()
 }
 
 /// Takes validators away; hand-started ones stay down until the caller starts them.
-pub(super) async fn lose_nodes(site: &mut Site, forecast: &NodeLoss) -> anyhow::Result<()> {
+pub(super) async fn lose_nodes(site: &mut Site, forecast: &NodeLossForecast) -> anyhow::Result<()> {
     let before = site.status().await?;
-    for label in &forecast.nodes {
+    for label in &forecast.assumed_lost_nodes {
         let node = &before.nodes[label];
         match (site.unit_of(node), &node.runtime) {
             (Some(unit), _) => site.units[unit].kill().await?,
@@ -63,10 +63,10 @@ pub(super) async fn lose_machine(
     switch_off(site, machine, is_orderly).await?;
     let mut zones = before.zones.iter().flat_map(|all| &all.zones);
     if let Some(zone) = zones.find(|zone| there.contains(&zone.validators[0])) {
-        let forecast = NodeLoss {
-            nodes: there,
+        let forecast = NodeLossForecast {
+            assumed_lost_nodes: there,
             loss: zone.loss,
-            reasons: zone.reasons.clone(),
+            operator_needed_reasons: zone.operator_needed_reasons.clone(),
         };
         verify(site, &before, &forecast).await?;
     } else {
@@ -116,36 +116,40 @@ fn have_failed(status: &StatusResponse, nodes: &[NodeId]) -> bool {
     listed.all(|node| matches!(node.state, NodeState::Failed | NodeState::Stopped))
 }
 
-async fn verify(site: &Site, before: &StatusResponse, forecast: &NodeLoss) -> anyhow::Result<()> {
+async fn verify(
+    site: &Site,
+    before: &StatusResponse,
+    forecast: &NodeLossForecast,
+) -> anyhow::Result<()> {
     let promise = format!("the status said: {}", serde_json::to_string(forecast)?);
     site.shell.note(&promise);
     let checked = async {
         let after = site
             .until("the failure to show", |status| {
-                have_failed(status, &forecast.nodes)
+                have_failed(status, &forecast.assumed_lost_nodes)
             })
             .await?;
-        if forecast.loss == ZoneLoss::Stop {
+        if forecast.loss == ZoneLossEffect::Stop {
             return verify_halt(site).await;
         }
         site.client.progresses().await?;
         let is_unfilled = forecast
-            .reasons
+            .operator_needed_reasons
             .iter()
             .any(|why| why.code == "seats_unfilled");
         // Earlier releases give no reasons.
-        let is_promised = !before.readiness.losses.is_empty()
+        let is_promised = !before.readiness.loss_forecasts.is_empty()
             || site.deployment.managed
-            || (after.spares.ready > 0 && !site.deployment.owners);
+            || (after.spares.ready_count > 0 && !site.deployment.owners);
         if is_unfilled {
             site.until("healing to be blocked", |status| {
-                !status.readiness.blocked.is_empty()
+                !status.readiness.healing_blocked_by.is_empty()
             })
             .await?;
             site.shell
                 .refused(&site.check_command(), "healing is blocked")
                 .await?;
-        } else if is_promised && forecast.loss == ZoneLoss::Replacement {
+        } else if is_promised && forecast.loss == ZoneLossEffect::Replacement {
             site.until("the replacement", |status| {
                 status.nodes.values().filter(|node| node.voting).count() == VALIDATORS
             })
@@ -157,7 +161,7 @@ async fn verify(site: &Site, before: &StatusResponse, forecast: &NodeLoss) -> an
         let has_recovered = records
             .any(|record| record.number > before.epoch && record.kind == RecordKind::Recovery);
         ensure!(
-            has_recovered == (forecast.loss == ZoneLoss::Recovery),
+            has_recovered == (forecast.loss == ZoneLossEffect::Recovery),
             "recovered: {has_recovered}"
         );
         Ok(())

@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, ensure};
-use axolotl_common::registry_api::ZoneLoss;
+use axolotl_common::registry_api::ZoneLossEffect;
 use axolotl_tests::monitoring::Monitoring;
 
 use super::{
@@ -112,7 +112,7 @@ async fn a_seat_returns_after_a_reboot_and_alerts_outlive_the_registry() -> anyh
     outages::lose_machine(&mut site, 4, true).await?;
     let zones = site.status().await?.zones.context("no zones")?.zones;
     ensure!(
-        (zones[0].validators.len(), zones[0].loss) == (2, ZoneLoss::Stop),
+        (zones[0].validators.len(), zones[0].loss) == (2, ZoneLossEffect::Stop),
         "{zones:?}"
     );
     site.alerted(&["zone_at_risk"]).await?;

@@ -317,7 +317,7 @@ impl Site {
             ensure!(
                 holds(&status),
                 "{states:?}; plan: {:?}; warnings: {:?}",
-                status.plan,
+                status.planned_work,
                 status.warnings
             );
             Ok(status)

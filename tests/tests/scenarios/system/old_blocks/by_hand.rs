@@ -59,7 +59,7 @@ pub(super) async fn replace_all(cluster: &Cluster, chain: &FilledChain) -> anyho
                 .nodes
                 .values()
                 .filter(|node| node.voting && node.is_healthy && node.peer_id != one.key.peer_id());
-            ensure!(others.count() == 4, "planned: {:?}", status.plan);
+            ensure!(others.count() == 4, "planned: {:?}", status.planned_work);
             Ok(())
         })
         .await?;

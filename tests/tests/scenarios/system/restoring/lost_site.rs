@@ -62,7 +62,7 @@ async fn spare(shell: &Shell) -> anyhow::Result<NodeStatus> {
     wait::until("a spare", COMMAND, async || {
         let status = shell.status().await?;
         ensure!(
-            (status.spares.target, status.spares.ready) == (1, 1),
+            (status.spares.desired_count, status.spares.ready_count) == (1, 1),
             "{status:?}"
         );
         let mut nodes = status.nodes.into_values();

@@ -9,7 +9,7 @@ use alloy_eips::{
     eip7251::CONSOLIDATION_REQUEST_PREDEPLOY_ADDRESS,
 };
 use alloy_primitives::{Address, B256, U256};
-use axolotl_common::{Epoch, Origin, membership::RecordKind, registry_api::PastChange};
+use axolotl_common::{Epoch, Origin, membership::RecordKind, registry_api::PastEpochChange};
 use axolotl_files::FileError;
 use axolotl_ledger::{
     forks::FORKS_ADDRESS,
@@ -162,7 +162,8 @@ impl Keys {
         self.add_account(PERMISSIONS_ADDRESS, [B256::from(REPLACEABLE_SLOT)])?;
         let mut after = Epoch(0);
         loop {
-            let page: Vec<PastChange> = node.get("axolotl_getEpochRecords", &json!([after]))?;
+            let page: Vec<PastEpochChange> =
+                node.get("axolotl_getEpochRecords", &json!([after]))?;
             for past in &page {
                 if let RecordKind::Params(change) = &past.signed.record.kind
                     && let Some(roles) = change

@@ -4,7 +4,7 @@
 //! backups are truncated. `AXOLOTL_SEED` is the first seed, and `AXOLOTL_CASES` their number.
 
 use axolotl_common::{
-    Epoch, Hash, Height, NodeId, Timeline, Timelines, registry_api::BackupSummary,
+    Epoch, Hash, Height, NodeId, Timeline, TimelineAncestry, registry_api::BackupSummary,
 };
 use rand::{Rng, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
@@ -35,7 +35,7 @@ enum Violation {
 #[derive(Clone, Debug)]
 struct Backup {
     manifest: Manifest,
-    timelines: Timelines,
+    timelines: TimelineAncestry,
     /// For each height from 0 on, the timeline that decided the block.
     deciders: Vec<Epoch>,
     is_intact: bool,
@@ -49,7 +49,12 @@ impl Backup {
     }
 }
 
-fn manifest(name: String, oldest: u64, height: u64, timelines: Option<Timelines>) -> Manifest {
+fn manifest(
+    name: String,
+    oldest: u64,
+    height: u64,
+    timelines: Option<TimelineAncestry>,
+) -> Manifest {
     Manifest {
         name,
         time: String::new(),
@@ -83,9 +88,9 @@ fn next_backup(rng: &mut ChaCha8Rng, step: u64, backups: &[Backup]) -> Backup {
     if is_restored && parent.is_some() {
         timelines.0.push(Timeline {
             epoch: Epoch(step),
-            record: Hash::sha256(&step.to_be_bytes()),
-            first: Height(deciders.len() as u64),
-            adopts: None,
+            first_record_hash: Hash::sha256(&step.to_be_bytes()),
+            first_height: Height(deciders.len() as u64),
+            adopted_block_hash: None,
         });
     }
     let length = deciders.len() + rng.random_range(1..6);
@@ -110,7 +115,7 @@ fn removed_names(backups: &[Backup], keep: usize, mutant: Mutant) -> Vec<String>
     let mut manifests: Vec<Manifest> = backups.iter().map(|one| one.manifest.clone()).collect();
     if mutant == Mutant::TimelinesIgnored {
         for manifest in &mut manifests {
-            manifest.timelines = Some(Timelines::default());
+            manifest.timelines = Some(TimelineAncestry::default());
         }
     }
     let is_intact = |manifest: &Manifest| {
@@ -203,7 +208,7 @@ fn a_chain_that_prunes_keeps_only_the_backups_that_its_history_needs() {
             index.to_string(),
             oldest,
             oldest + 9,
-            Some(Timelines::default()),
+            Some(TimelineAncestry::default()),
         )
     };
     let others: Vec<Manifest> = (0..10).rev().map(window).collect();

@@ -7,9 +7,9 @@
 //!
 //! `AXOLOTL_SEED` is the first seed, and `AXOLOTL_CASES` their number.
 
-use axolotl_chain::Holdings;
+use axolotl_chain::HeldBlocks;
 use axolotl_common::{
-    Epoch, Hash, Height, Member, NodeId, Origin, PublicKey, Timeline, Timelines, VolumeId,
+    Epoch, Hash, Height, Member, NodeId, Origin, PublicKey, Timeline, TimelineAncestry, VolumeId,
     membership::MAX_EPOCH_STEP,
 };
 use axolotl_storage::data_dir::VolumeIdentity;
@@ -19,9 +19,9 @@ use rand_chacha::ChaCha8Rng;
 use crate::{
     restore::{
         RestoreArgs,
-        plan::{Procedure, SurvivingDisk},
+        plan::{RestoreProcedure, SurvivingDisk},
         planning::{self, RestorePlan},
-        sources::{HistorySources, SourceLocation},
+        sources::{HistorySourceLocation, HistorySources},
         survey::RestoreSurvey,
     },
     snapshot::disk::DiskState,
@@ -65,7 +65,7 @@ enum Violation {
 /// A disk or a backup.
 #[derive(Clone, Debug)]
 struct ChainCopy {
-    timelines: Timelines,
+    timelines: TimelineAncestry,
     /// For each height from 0 on, the timeline that decided the block.
     deciders: Vec<Epoch>,
     oldest: u64,
@@ -99,8 +99,8 @@ impl ChainCopy {
             public_key: PublicKey(key.0),
             volume_id: VolumeId([1; 16]),
         };
-        let position = axolotl_chain::Position {
-            genesis: Hash([0; 32]),
+        let position = axolotl_chain::ChainEndSummary {
+            genesis_hash: Hash([0; 32]),
             timelines: self.timelines.clone(),
             height: Height(self.height()),
             hash: self.hash(),
@@ -108,8 +108,8 @@ impl ChainCopy {
             epoch: self.epoch,
             validators: vec![validator.clone()],
             quorum: 1,
-            fewest_survivors: 1,
-            generation: 0,
+            min_survivors_for_recovery: 1,
+            authority_generation: 0,
             ownership: None,
         };
         let state = DiskState {
@@ -117,7 +117,7 @@ impl ChainCopy {
                 volume_id: validator.volume_id,
                 public_key: validator.public_key,
             },
-            holdings: Holdings {
+            holdings: HeldBlocks {
                 oldest_block: Height(self.oldest),
                 position,
             },
@@ -129,7 +129,7 @@ impl ChainCopy {
             appointment: None,
         };
         SurvivingDisk {
-            name,
+            label_or_path: name,
             is_in_site,
             flaw: None,
             state,
@@ -195,7 +195,7 @@ impl World {
         let mut survey = self.survey();
         let plan = planning::make(&mut survey, &args)
             .inspect_err(|error| println!("{command:?} is refused: {error}"))?;
-        if self.mutant == Mutant::OneSource && plan.procedure == Procedure::Restart {
+        if self.mutant == Mutant::OneSource && plan.procedure == RestoreProcedure::Restart {
             survey = RestoreSurvey::default();
         }
         let history = HistorySources::of(&survey, &plan);
@@ -245,9 +245,9 @@ impl World {
             Err(_) if self.site.is_none() => return Ok(()),
             Err(_) => return Err(Violation::Refused),
         };
-        let starts_second = self.site.is_some() && plan.procedure == Procedure::Restart;
+        let starts_second = self.site.is_some() && plan.procedure == RestoreProcedure::Restart;
         let has_new_blocks = newest.deciders.last() == Some(&timeline);
-        if starts_second || (has_new_blocks && plan.end.hash != newest.hash()) {
+        if starts_second || (has_new_blocks && plan.last_kept_block.hash != newest.hash()) {
             return Err(Violation::RepeatLosesBlocks);
         }
         self.carry_out(command, &plan, &history)
@@ -271,7 +271,7 @@ impl World {
         };
 
         let mut planned = self.plan(command);
-        let base = latest.timelines.current().first.0.saturating_sub(1);
+        let base = latest.timelines.current().first_height.0.saturating_sub(1);
         let needs_consent = planned.as_ref().map_or_else(
             |error| error.to_string().contains("already restarted"),
             |(plan, _)| plan.earlier_restart.is_some(),
@@ -296,7 +296,7 @@ impl World {
                 Ok(())
             };
         };
-        if plan.end.hash != wanted.hash() {
+        if plan.last_kept_block.hash != wanted.hash() {
             return Err(Violation::WrongBlock);
         }
         self.carry_out(command, &plan, &history)
@@ -311,7 +311,8 @@ impl World {
     ) -> Result<(), Violation> {
         let copies = self.copies();
         let is_end = |copy: &&&ChainCopy| {
-            copy.hash() == plan.end.hash && copy.timelines == plan.end.timelines
+            copy.hash() == plan.last_kept_block.hash
+                && copy.timelines == plan.last_kept_block.timelines
         };
         let base = ChainCopy::clone(copies.iter().find(is_end).unwrap());
         check_history(&copies, &base, history)?;
@@ -320,7 +321,7 @@ impl World {
         };
 
         let highest = copies.iter().map(|copy| copy.epoch.0).max().unwrap();
-        let limit = plan.end.epoch.0 + MAX_EPOCH_STEP;
+        let limit = plan.last_kept_block.epoch.0 + MAX_EPOCH_STEP;
         if self.mutant == Mutant::NumbersHalved {
             epoch = Epoch(highest + (limit - highest).div_ceil(2));
         }
@@ -336,9 +337,9 @@ impl World {
         let mut timelines = base.timelines.clone();
         timelines.0.push(Timeline {
             epoch,
-            record: Hash::sha256(&epoch.0.to_be_bytes()),
-            first: plan.end.height.next(),
-            adopts: None,
+            first_record_hash: Hash::sha256(&epoch.0.to_be_bytes()),
+            first_height: plan.last_kept_block.height.next(),
+            adopted_block_hash: None,
         });
         // The old blocks may not have returned by the next step.
         let oldest = history.oldest_block().0..=base.height();
@@ -375,8 +376,8 @@ fn check_history(
 
     for source in &history.sources {
         let name = match &source.location {
-            SourceLocation::SiteDisk { label } => label.as_str(),
-            SourceLocation::Directory(path) => path.to_str().unwrap(),
+            HistorySourceLocation::SiteDisk { label } => label.as_str(),
+            HistorySourceLocation::Directory(path) => path.to_str().unwrap(),
             _ => unreachable!("every copy is a disk"),
         };
         let copy = copies[name.parse::<usize>().unwrap()];
@@ -393,7 +394,7 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), Violation> {
         rng: ChaCha8Rng::seed_from_u64(seed),
         mutant,
         site: Some(ChainCopy {
-            timelines: Timelines::default(),
+            timelines: TimelineAncestry::default(),
             deciders: vec![Epoch(0); 4],
             oldest: 1,
             epoch: Epoch(0),

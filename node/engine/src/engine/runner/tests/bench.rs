@@ -15,8 +15,8 @@ use axolotl_common::{
     genesis::{AxolotlGenesis, GenesisDocument, dev_genesis},
     membership::RecordKind,
     recovery::{
-        Acknowledgement, Ballot, Handover, RegistryStart, SealNote, SignedStatement, StartId,
-        Statement,
+        Ballot, DraftAcknowledgement, EpochHandover, RegistryStart, SealStatement, SignedSealNote,
+        SignedSealStatement, StartId,
     },
     registry_api::{Directive, RecoveryAnswer},
 };
@@ -38,10 +38,10 @@ use tokio::{
 };
 
 use crate::engine::{
-    EngineError, EngineParts, Inbound, PreviousRun, SharedStatusFacts, StatusFacts,
-    WORKER_OUTPUT_QUEUE_CAPACITY,
-    runner::Runner,
-    worker::{JOB_QUEUE_CAPACITY, Worker, WorkerOutput},
+    EngineError, EngineParts, PeerStatusData, PreviousRunState, RunnerMessage,
+    SharedPeerStatusData, WORKER_OUTPUT_QUEUE_CAPACITY,
+    runner::EngineRunner,
+    worker::{BlockWorker, JOB_QUEUE_CAPACITY, WorkerOutput},
 };
 
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -54,14 +54,14 @@ pub(super) fn key(seed: u8) -> KeyPair {
 
 pub(super) fn start() -> RegistryStart {
     RegistryStart {
-        counter: 1,
+        start_number: 1,
         id: StartId([1; 16]),
     }
 }
 
 pub(super) fn other_start() -> RegistryStart {
     RegistryStart {
-        counter: 2,
+        start_number: 2,
         id: StartId([2; 16]),
     }
 }
@@ -87,12 +87,12 @@ fn member(seed: u8) -> Member {
 
 /// The node, with what its engine is connected to.
 pub(super) struct Bench {
-    pub(super) runner: Runner,
+    pub(super) runner: EngineRunner,
     pub(super) key: KeyPair,
     own: Member,
     dir: tempfile::TempDir,
     document: GenesisDocument,
-    book: SharedStatusFacts,
+    book: SharedPeerStatusData,
     answers: mpsc::Receiver<WorkerOutput>,
     worker: JoinHandle<()>,
     events: mpsc::Receiver<NetworkEvent>,
@@ -160,8 +160,8 @@ impl Bench {
         let (log, report) = ConsensusLog::open(&data.consensus_dir()).unwrap();
         assert!(report.damage.is_empty());
         let txpool = TxPool::new(Arc::clone(chain.spec()), TxPoolLimits::default());
-        let previous = PreviousRun::read(&data, &log, &chain).unwrap();
-        let book = Arc::new(Mutex::new(StatusFacts::at_startup(&previous, &chain)));
+        let previous = PreviousRunState::read(&data, &log, &chain).unwrap();
+        let book = Arc::new(Mutex::new(PeerStatusData::at_startup(&previous, &chain)));
         let (shown, facts) = (chain.clone(), Arc::clone(&book));
         let (network, mut incoming, network_task) = Network::start(
             NetworkConfig {
@@ -185,7 +185,7 @@ impl Bench {
                     unfit: facts.is_unfit,
                     version: String::new(),
                     highest_vote_of_you: facts.highest_votes.get(peer).cloned(),
-                    seal_of_you: facts.seals.get(peer).cloned(),
+                    seal_of_you: facts.seal_notes.get(peer).cloned(),
                 }
             }),
             &mut Registry::default(),
@@ -207,7 +207,7 @@ impl Bench {
         });
         let (jobs, queue) = mpsc::channel(JOB_QUEUE_CAPACITY);
         let (done, answers) = mpsc::channel(WORKER_OUTPUT_QUEUE_CAPACITY);
-        let worker = Worker::new(chain.clone(), txpool.clone(), key.public(), done);
+        let worker = BlockWorker::new(chain.clone(), txpool.clone(), key.public(), done);
         let worker = std::thread::spawn(move || worker.run(queue));
         let parts = EngineParts {
             key: key.clone(),
@@ -220,10 +220,10 @@ impl Bench {
             incarnation: data.incarnation(),
             status_facts: Arc::clone(&book),
             data_dir: data,
-            mandate: tokio::sync::watch::channel(axolotl_common::Mandate::default()).1,
+            mandate: tokio::sync::watch::channel(axolotl_common::AuthorityMandate::default()).1,
             metrics: Default::default(),
         };
-        let (runner, status) = Runner::new(parts, jobs).unwrap();
+        let (runner, status) = EngineRunner::new(parts, jobs).unwrap();
         drop(status);
         let mut bench = Self {
             runner,
@@ -270,7 +270,7 @@ impl Bench {
         self.runner.started_at = Instant::now().checked_sub(minute).unwrap();
     }
 
-    pub(super) fn book(&self) -> MutexGuard<'_, StatusFacts> {
+    pub(super) fn book(&self) -> MutexGuard<'_, PeerStatusData> {
         self.book.lock()
     }
 
@@ -295,13 +295,13 @@ impl Bench {
 
     async fn event(&mut self, event: NetworkEvent) {
         let inbound = match event {
-            NetworkEvent::Record { from, bytes, token } => Inbound::RecordGossiped {
+            NetworkEvent::Record { from, bytes, token } => RunnerMessage::RecordGossiped {
                 from,
                 bytes,
                 token,
-                _charge: Default::default(),
+                _inbox_reservation: Default::default(),
             },
-            NetworkEvent::Connected(peer) => Inbound::PeerConnected(peer),
+            NetworkEvent::Connected(peer) => RunnerMessage::PeerConnected(peer),
             _ => return,
         };
         self.runner.on_inbound_batch(vec![inbound]).await.unwrap();
@@ -364,8 +364,11 @@ impl Bench {
         };
         let signature = key.sign(&vote.sign_bytes(&self.runner.chain.spec().chain));
         let payload = Payload::Vote(SignedVote { vote, signature });
-        self.input(Input::Message(Message { copy: 0, payload }))
-            .await;
+        self.input(Input::Message(Message {
+            copy_number: 0,
+            payload,
+        }))
+        .await;
     }
 
     /// Proposes a block, and precommits to it with the prevotes of 2 and 3.
@@ -407,18 +410,18 @@ impl Bench {
     }
 
     /// What validator `seed` states at height 0, with the last vote that is known of it.
-    pub(super) fn statement_of(&self, seed: u8, ballot: Ballot) -> SignedStatement {
+    pub(super) fn statement_of(&self, seed: u8, ballot: Ballot) -> SignedSealStatement {
         let chain = &self.runner.chain;
         let author = key(seed).public();
-        let statement = Statement {
+        let statement = SealStatement {
             author,
             volume: VolumeId([seed; 16]),
-            sealed: Epoch(0),
+            sealed_epoch: Epoch(0),
             ballot,
             head: Height(0),
             head_hash: Hash(chain.spec().genesis_hash_block().0),
             certificate: None,
-            governing: Epoch(0),
+            governing_epoch: Epoch(0),
             lock: None,
             last_vote: self
                 .runner
@@ -426,16 +429,16 @@ impl Bench {
                 .driver()
                 .highest_vote_of(&author)
                 .copied(),
-            seen: Vec::new(),
+            highest_peer_votes: Vec::new(),
         };
         statement.sign(&chain.spec().chain, &key(seed))
     }
 
     /// Returns the node's signed note that it is sealed, as if it had been sealed before.
-    pub(super) fn own_seal_note(&self, epoch: Epoch) -> SealNote {
+    pub(super) fn own_seal_note(&self, epoch: Epoch) -> SignedSealNote {
         let mut statement = self.statement_of(2, ballot(1)).statement;
         statement.author = self.key.public();
-        statement.sealed = epoch;
+        statement.sealed_epoch = epoch;
         let chain = &self.runner.chain.spec().chain;
         statement.sign(chain, &self.key).seal_note()
     }
@@ -444,7 +447,7 @@ impl Bench {
     pub(super) fn draft(
         &self,
         ballot: Ballot,
-        statements: &[SignedStatement],
+        statements: &[SignedSealStatement],
         adopted: Option<Hash>,
     ) -> EpochRecord {
         let chain = &self.runner.chain;
@@ -458,15 +461,15 @@ impl Bench {
         EpochRecord {
             number: Epoch(1),
             kind: RecordKind::Recovery,
-            succeeds: head.validators.record_hash(),
+            predecessor_hash: head.validators.record_hash(),
             members: authors.chain([member(5), member(6)]).collect(),
             base_height: Height(u64::from(adopted.is_some())),
             expiry_height: None,
-            handover: Some(Box::new(Handover {
+            handover: Some(Box::new(EpochHandover {
                 ballot,
-                statements: statements.to_vec(),
-                base,
-                adopted: adopted.is_some(),
+                seal_statements: statements.to_vec(),
+                base_block_hash: base,
+                is_base_adopted: adopted.is_some(),
             })),
             ownership: None,
         }
@@ -484,7 +487,7 @@ impl Bench {
         let mut signed = draft.clone().sign(chain, &authority());
         let acknowledged = keys
             .iter()
-            .map(|key| Acknowledgement::new(chain, ballot, &hash, key));
+            .map(|key| DraftAcknowledgement::new(chain, ballot, &hash, key));
         signed.acknowledgements = acknowledged.collect();
         signed
     }

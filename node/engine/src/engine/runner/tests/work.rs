@@ -17,7 +17,7 @@ async fn a_transaction_that_waits_for_a_lower_base_fee_counts_as_pending_work() 
     let mut bench = Bench::with_base_fee(50_000_000_000).await;
     let runner = &mut bench.runner;
     runner.update_pending_work().await.unwrap();
-    assert!(!runner.has_work);
+    assert!(!runner.has_pending_work);
 
     let cheap = Call {
         fee_cap: 2 * GWEI,
@@ -33,5 +33,5 @@ async fn a_transaction_that_waits_for_a_lower_base_fee_counts_as_pending_work() 
     let is_woken = timeout(Duration::ZERO, changed.notified()).await.is_ok();
     assert!(is_woken && runner.txpool.work(base_fee_above(&runner.chain)) == PoolWork::None);
     runner.update_pending_work().await.unwrap();
-    assert!(runner.has_work);
+    assert!(runner.has_pending_work);
 }

@@ -49,10 +49,10 @@ fn a_heavy_transaction_is_set_aside_for_its_own_cost_but_not_for_a_slow_machine(
         };
         txpool.add(tx.clone(), TxOrigin::Peer, sender).unwrap();
 
-        let mut builder = HeavyBuilder {
+        let mut builder = HeavyBlockBuilder {
             timeout,
             cpu_time_limit: cpu_time,
-            ..HeavyBuilder::default()
+            ..HeavyBlockBuilder::default()
         };
         for is_heavy in [false, true] {
             builder.note_too_slow(&txpool, vec![tx.hash()]);

@@ -6,11 +6,11 @@ use alloy_primitives::Bytes as AlloyBytes;
 use axolotl_chain::{
     Chain, EpochWalk, RawBlock, SnapshotAnswer, SnapshotRequest, StorageOptions, serve_snapshot,
 };
-use axolotl_common::{BlockProof, Epoch, Hash, Height, KeyPair, recovery::StatedLock};
+use axolotl_common::{Epoch, FinalityProof, Hash, Height, KeyPair, recovery::StatedLock};
 use axolotl_txpool::{TxOrigin, TxPool, TxPoolLimits};
 use tokio::sync::{mpsc, oneshot};
 
-use super::super::{Worker, WorkerOutput};
+use super::super::{BlockWorker, WorkerOutput};
 use super::*;
 use crate::test_chain::{recovery::*, *};
 
@@ -53,13 +53,13 @@ fn locked(chain: &Chain) -> (AlloyBytes, StatedLock) {
     let mut lock = lock_on(chain, Hash(block.hash.0), None);
     let vote = axolotl_common::certificate::vote_sign_bytes(
         &chain.spec().chain,
-        lock.proof.epoch,
-        lock.proof.height,
-        lock.proof.round,
+        lock.proof_of_lock.epoch,
+        lock.proof_of_lock.height,
+        lock.proof_of_lock.round,
         axolotl_common::VoteKind::Prevote,
-        Some(lock.proof.block),
+        Some(lock.proof_of_lock.block),
     );
-    lock.proof.signatures = [1, 5, 3]
+    lock.proof_of_lock.signatures = [1, 5, 3]
         .map(|seed| (key(seed).public(), key(seed).sign(&vote)))
         .to_vec();
     (block.bytes, lock)
@@ -70,7 +70,7 @@ fn sync_blocks(chain: &Chain, from: u64) -> Vec<SyncBlock> {
     raw.into_iter()
         .map(|raw| SyncBlock {
             records: raw
-                .records
+                .epoch_records
                 .iter()
                 .map(|record| (**record).clone())
                 .collect(),
@@ -80,14 +80,17 @@ fn sync_blocks(chain: &Chain, from: u64) -> Vec<SyncBlock> {
         .collect()
 }
 
-fn joiner(dir: &Path) -> (Worker, mpsc::Receiver<WorkerOutput>) {
+fn joiner(dir: &Path) -> (BlockWorker, mpsc::Receiver<WorkerOutput>) {
     let chain = open_four(dir, StorageOptions::default());
     let txpool = TxPool::new(chain.spec().clone(), TxPoolLimits::default());
     let (done, answers) = mpsc::channel(64);
-    (Worker::new(chain, txpool, key(9).public(), done), answers)
+    (
+        BlockWorker::new(chain, txpool, key(9).public(), done),
+        answers,
+    )
 }
 
-fn apply(worker: &mut Worker, blocks: &[SyncBlock]) -> Result<Height, ApplyError> {
+fn apply(worker: &mut BlockWorker, blocks: &[SyncBlock]) -> Result<Height, ApplyError> {
     let (reply, answer) = oneshot::channel();
     assert!(
         worker.apply_blocks(blocks, reply).is_ok(),
@@ -156,7 +159,7 @@ fn after_state_sync_the_txpool_drops_transactions_that_have_become_stale() {
     assert!(added.is_ok() && worker.txpool.len() == 1, "{added:?}");
 
     let ask = |request| {
-        serve_snapshot(&peer, &request, axolotl_chain::StateSyncRequester::Other)
+        serve_snapshot(&peer, &request, axolotl_chain::StateSyncPriority::Other)
             .unwrap()
             .unwrap()
     };
@@ -168,7 +171,7 @@ fn after_state_sync_the_txpool_drops_transactions_that_have_become_stale() {
     let mut copy = walk.start_download(&head, receipts.as_ref()).unwrap();
     while let Some(part) = copy.next_request() {
         let asked = SnapshotRequest::Part {
-            head: Height(20),
+            target_height: Height(20),
             part: part.clone(),
         };
         let SnapshotAnswer::Part(answer) = ask(asked) else {
@@ -218,7 +221,7 @@ fn an_invalid_record_from_sync_is_blamed_on_the_peer_and_an_honest_peer_can_cont
             |b| {
                 let mut record = b.proof.record().unwrap().clone();
                 record.record.handover = None;
-                b.proof = BlockProof::Record(Box::new(record));
+                b.proof = FinalityProof::Record(Box::new(record));
             },
             6,
         ),
@@ -232,7 +235,7 @@ fn an_invalid_record_from_sync_is_blamed_on_the_peer_and_an_honest_peer_can_cont
                     sign(&chain, two_survive(&chain, 5, None), &[1, 2, 5])
                 });
                 record.record.base_height = Height(5);
-                b.proof = BlockProof::Record(Box::new(record));
+                b.proof = FinalityProof::Record(Box::new(record));
             },
             4,
         ),
@@ -310,9 +313,9 @@ fn an_activated_record_is_reported_as_a_new_head_and_a_contradicting_block_is_fa
     assert!(is_conflict, "{fatal}");
 }
 
-fn worker_of(chain: Chain) -> Worker {
+fn worker_of(chain: Chain) -> BlockWorker {
     let txpool = TxPool::new(chain.spec().clone(), TxPoolLimits::default());
-    Worker::new(chain, txpool, key(9).public(), mpsc::channel(64).0)
+    BlockWorker::new(chain, txpool, key(9).public(), mpsc::channel(64).0)
 }
 
 #[test]

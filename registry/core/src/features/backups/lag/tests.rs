@@ -18,7 +18,7 @@ fn block(height: u64, timestamp: u64, at_head: bool) -> ArchiveProgress {
         archived: Some(ArchivedBlock {
             height,
             timestamp,
-            at_head,
+            was_chain_head: at_head,
         }),
         ..Default::default()
     }
@@ -81,7 +81,7 @@ fn a_lasting_failure_warns_although_blocks_arrive() {
 fn a_loss_lowers_the_restorable_height_and_warns_at_once() {
     let failed = |lost_from: Option<u64>| ArchiveProgress {
         failure: Some("cause".to_owned()),
-        lost_from: lost_from.map(Height),
+        first_unrestorable_block: lost_from.map(Height),
         ..Default::default()
     };
     let mut archive = ArchiveLag::default();
@@ -114,8 +114,8 @@ fn a_disowned_timeline_warns_until_that_archive_reports_no_mark() {
     let about = |place: u8, disowned_timeline: Option<Epoch>| ArchiveProgress {
         archive: Some(KnownArchive {
             location_hash: Hash([place; 32]),
-            key: Hash([0; 32]),
-            supervised: false,
+            encryption_key_fingerprint: Hash([0; 32]),
+            is_archiver_supervised: false,
         }),
         disowned_timeline,
         ..block(9, 0, true)

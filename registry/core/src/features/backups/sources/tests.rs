@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axolotl_common::{NodeId, genesis::Timing, owners::Founder};
+use axolotl_common::{NodeId, genesis::ConsensusTiming, owners::FoundingOwner};
 
 use crate::{
     Now,
@@ -38,12 +38,17 @@ fn a_node_without_a_seat_is_the_first_source_and_the_leader_the_last() {
 
 #[test]
 fn other_owners_nodes_come_after_the_operators_own_leader() {
-    let founder = |i| Founder {
+    let founder = |i| FoundingOwner {
         name: format!("org{i}").parse().unwrap(),
         key: key(100 + i).public(),
         validators: vec![key(i).public()],
     };
-    let mut state = state_owned_by(&[1, 2, 3, 4].map(founder), 0, 4, &Timing::default());
+    let mut state = state_owned_by(
+        &[1, 2, 3, 4].map(founder),
+        0,
+        4,
+        &ConsensusTiming::default(),
+    );
     state.kernel.conduct.set_leader(Some(NodeId::numbered(3)));
     for i in 1..=4 {
         let mut record = NodeRecord::of_member(&member(i), i.into());

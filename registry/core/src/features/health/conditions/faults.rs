@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, fmt};
 use axolotl_common::{
     Height, NodeId, Zone,
     registry_api::{
-        CheckLevel, Coded, Halt, HealthCondition, MaintenancePhase, NodeState, NodeStatus, Notice,
-        Role, SpareStatus, StatusResponse, SymptomCode, UpgradePhase,
+        ChainHalt, CheckLevel, CodedNotice, HealthCondition, MaintenancePhase, NodeState,
+        NodeStatus, Notice, Role, SpareStatus, StatusResponse, SymptomCode, UpgradePhase,
     },
 };
 use serde::Serialize;
@@ -17,7 +17,7 @@ use crate::{
     features::health::warnings::Warning,
     mutant,
     types::{
-        policy::{AlertPolicy, ConditionDeclaration},
+        policy::{AlertPolicy, HealthConditionDeclaration},
         text::join_labels,
     },
 };
@@ -33,7 +33,7 @@ const NEW_SEAT_S: u64 = 900;
 #[strum(serialize_all = "snake_case")]
 pub enum ChainFault {
     /// No blocks are finalised.
-    Halted(Halt),
+    Halted(ChainHalt),
     /// Fewer validators than a quorum are known to vote.
     QuorumLost(QuorumMargin),
     /// Exactly a quorum votes.
@@ -105,7 +105,7 @@ pub struct NodeDetail {
 
 impl ChainFault {
     /// Declares each fault as a condition.
-    pub fn declarations() -> Vec<ConditionDeclaration> {
+    pub fn declarations() -> Vec<HealthConditionDeclaration> {
         let (critical, warning) = (AlertPolicy::critical, AlertPolicy::warning);
         let not_replaced = warning("AxolotlNodeNotReplaced").with_delay_s(REPLACEMENT_S);
         let margin = |voting| QuorumMargin {
@@ -122,9 +122,9 @@ impl ChainFault {
             // A halt has lasted already; the delay lets the nodes report its cause.
             critical("AxolotlChainHalted")
                 .with_delay_s(3)
-                .declare(&Self::Halted(Halt {
+                .declare(&Self::Halted(ChainHalt {
                     height: Height(25),
-                    seconds: 20,
+                    seconds_without_block: 20,
                     advice: None,
                 })),
             critical("AxolotlQuorumLost").declare(&Self::QuorumLost(margin(2))),
@@ -252,7 +252,7 @@ pub(super) fn of_chain(status: &StatusResponse) -> Vec<HealthCondition> {
         });
         // Programs for earlier releases look for this code in `failed_checks`.
         if reserved.phase == MaintenancePhase::Expired {
-            condition.fails = Some(CheckLevel::Check);
+            condition.first_failing_check_level = Some(CheckLevel::Check);
         }
         condition
     }));
@@ -290,8 +290,8 @@ fn of_seats(status: &StatusResponse) -> Vec<HealthCondition> {
 /// Spares that the registry is syncing raise no warning, and are not ready either.
 fn of_spares(status: &StatusResponse) -> Option<HealthCondition> {
     let SpareStatus {
-        target: wanted,
-        ready,
+        desired_count: wanted,
+        ready_count: ready,
     } = status.spares;
     let excused = planned_absences(status)
         .filter(|node| node.approved && matches!(node.role, Role::Learner | Role::Standby));
@@ -338,7 +338,11 @@ pub(super) fn of_nodes(status: &StatusResponse) -> Vec<HealthCondition> {
             node: node.id.clone(),
             detail: detail.to_owned(),
         };
-        let state = about(node.detail.as_deref().unwrap_or("no further detail"));
+        let state = about(
+            node.state_explanation
+                .as_deref()
+                .unwrap_or("no further detail"),
+        );
         let of_state = match node.state {
             NodeState::Failed => Some(ChainFault::NodeFailed(state)),
             NodeState::Unreachable => Some(ChainFault::NodeUnreachable(state)),

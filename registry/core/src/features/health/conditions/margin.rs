@@ -64,7 +64,7 @@ pub fn has_target_nodes(status: &StatusResponse, is_excused: impl Fn(&NodeId) ->
             .count()
     };
     with(&[Role::Validator])
-        + with(&[Role::Learner, Role::Standby]).saturating_sub(status.spares.target)
+        + with(&[Role::Learner, Role::Standby]).saturating_sub(status.spares.desired_count)
         >= status.target_nodes
 }
 

@@ -1,6 +1,6 @@
 use axolotl_common::{
     Height, NodeId,
-    registry_api::{CheckLevel, Halt, Role},
+    registry_api::{ChainHalt, CheckLevel, Role},
 };
 use serde_json::json;
 
@@ -52,9 +52,9 @@ fn healthy_nodes_do_not_make_up_for_missing_seats() {
 fn a_halt_with_healthy_validators_is_no_lost_quorum() {
     let mut status = status();
     status.consensus_possible = false;
-    status.readiness.halted = Some(Box::new(Halt {
+    status.readiness.halted = Some(Box::new(ChainHalt {
         height: Height(9),
-        seconds: 20,
+        seconds_without_block: 20,
         advice: None,
     }));
     assert_eq!(failed(&status, CheckLevel::Strict), ["halted"]);
@@ -74,9 +74,9 @@ fn a_halted_upgrade_alerts() {
 #[test]
 fn one_cause_raises_one_alert() {
     let mut status = status();
-    status.readiness.blocked = vec![(&Fence::CutOff).into()];
+    status.readiness.healing_blocked_by = vec![(&RegistryFenceReason::CutOff).into()];
     assert_eq!(of(&status)[0].severity, Severity::Critical);
-    status.warnings = status.readiness.blocked.clone();
+    status.warnings = status.readiness.healing_blocked_by.clone();
     assert_eq!(
         failed(&status, CheckLevel::Check),
         ["cut_off", "healing_blocked"]

@@ -4,7 +4,7 @@ use axolotl_common::{
     FaultModel, QuorumRule,
     registry_api::{
         Notice, ReplicaStatus, STORE_DEGRADED, StatusResponse, ZONE_AT_RISK,
-        ZoneLoss::{self, Recovery, Replacement, Stop},
+        ZoneLossEffect::{self, Recovery, Replacement, Stop},
     },
 };
 use proptest::prelude::*;
@@ -26,7 +26,7 @@ fn codes(notices: &[Notice]) -> Vec<&str> {
     notices.iter().map(|notice| notice.code.as_str()).collect()
 }
 
-fn losses(status: &StatusResponse) -> Vec<ZoneLoss> {
+fn losses(status: &StatusResponse) -> Vec<ZoneLossEffect> {
     status
         .zones
         .iter()
@@ -37,7 +37,7 @@ fn losses(status: &StatusResponse) -> Vec<ZoneLoss> {
 
 fn status_of(validators: &[u8], spares: &[u8], trust: FaultModel) -> StatusResponse {
     let rules = ClusterRules {
-        recovery_trust: trust,
+        survivor_fault_model: trust,
         ..ClusterRules::for_validators(validators.len())
     };
     Site::start(&mut disk(), rules, &[validators, spares].concat()).status()
@@ -45,7 +45,7 @@ fn status_of(validators: &[u8], spares: &[u8], trust: FaultModel) -> StatusRespo
 
 #[test]
 fn a_recovery_is_promised_only_with_enough_survivors_and_spares() {
-    let table: [(&[u8], &[u8], &[ZoneLoss]); 10] = [
+    let table: [(&[u8], &[u8], &[ZoneLossEffect]); 10] = [
         (&[1, 2, 3, 4], &[], &[Replacement; 4]),
         (
             &[1, 1, 2, 3],
@@ -72,7 +72,7 @@ fn a_recovery_is_promised_only_with_enough_survivors_and_spares() {
             codes(&status.warnings).contains(&ZONE_AT_RISK),
             expected.contains(&Stop)
         );
-        assert_eq!(status.readiness.blocked, []);
+        assert_eq!(status.readiness.healing_blocked_by, []);
     }
     assert_eq!(
         losses(&status_of(&[1, 1, 2, 3], &[2, 3], FaultModel::Byzantine))[0],
@@ -90,15 +90,15 @@ fn a_failed_validator_without_a_spare_blocks_healing_and_uses_up_the_margin() {
     let mut disk = disk();
     let mut site = Site::start(&mut disk, ClusterRules::for_validators(4), &[1, 2, 3, 4]);
     assert_eq!(
-        codes(&site.status().readiness.losses[0].reasons),
+        codes(&site.status().readiness.loss_forecasts[0].operator_needed_reasons),
         ["seats_unfilled"]
     );
     site.running.remove(&1);
     site.pass(20);
     let status = site.status();
     assert_eq!(losses(&status), [Replacement, Stop, Stop, Stop]);
-    assert_eq!(codes(&status.readiness.blocked), ["others"]);
-    assert_eq!(status.zones.unwrap().tolerated, 0);
+    assert_eq!(codes(&status.readiness.healing_blocked_by), ["others"]);
+    assert_eq!(status.zones.unwrap().tolerated_zone_failures, 0);
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn replicas_and_etcd_members_are_placed_by_their_hosts() {
         &[1, 1, 2, 3, 2, 3],
     );
     // Machines of the replicas and of etcd; machine 9 has no node, and the member on machine 0 is down.
-    let table: [(&[u8], &[u8], ZoneLoss, &str); 6] = [
+    let table: [(&[u8], &[u8], ZoneLossEffect, &str); 6] = [
         (&[], &[], Recovery, "registry_zone_unknown"),
         (&[1, 2], &[1, 2, 3], Recovery, ""),
         (&[1, 1], &[1, 2, 3], Stop, "registry_lost"),
@@ -122,7 +122,7 @@ fn replicas_and_etcd_members_are_placed_by_their_hosts() {
         let url = |machine: &u8| format!("https://m{machine}:9443/");
         let member = |machine: &u8| EtcdMember {
             name: machine.to_string(),
-            url: url(machine),
+            peer_url: url(machine),
             is_voter: true,
             health: if *machine == 0 {
                 EtcdMemberHealth::Down {
@@ -150,7 +150,7 @@ fn replicas_and_etcd_members_are_placed_by_their_hosts() {
         );
         let first = &status.zones.unwrap().zones[0];
         assert_eq!(
-            (first.loss, codes(&first.reasons).concat()),
+            (first.loss, codes(&first.operator_needed_reasons).concat()),
             (loss, reason.to_owned()),
             "{replicas:?} {store:?}"
         );
@@ -180,10 +180,13 @@ fn a_registry_that_would_not_act_promises_no_recovery() {
         fault(&mut site);
         let status = site.status();
         assert_eq!(
-            (losses(&status)[0], codes(&status.readiness.blocked)),
+            (
+                losses(&status)[0],
+                codes(&status.readiness.healing_blocked_by)
+            ),
             (Stop, vec![code])
         );
-        assert_eq!(status.readiness.refused["recover"].code, code);
+        assert_eq!(status.readiness.refused_operations["recover"].code, code);
     }
 }
 
@@ -198,7 +201,7 @@ fn a_restarted_registry_waits_for_heartbeats_before_it_reports_a_lost_quorum() {
         assert_eq!(
             (
                 status.awaits_heartbeats(),
-                status.readiness.blocked.is_empty()
+                status.readiness.healing_blocked_by.is_empty()
             ),
             (expected, expected),
             "{:?}",
@@ -223,7 +226,7 @@ fn a_hand_started_spare_takes_a_seat_from_the_fullest_machine() {
         let (node, by) = (label(4), label(5));
         let actions = site.input(|core, at| core.reconciler().plan(at)).actions;
         assert!(
-            matches!(&actions[..], [PlanAction::Propose { why, .. }] if *why == SeatChange::Moved { node, by }),
+            matches!(&actions[..], [PlanAction::Propose { why, .. }] if *why == SeatChange::Moved { node, successor: by }),
             "{actions:?}"
         );
     }
@@ -239,7 +242,7 @@ proptest! {
         let quorum = QuorumRule::Byzantine.quorum(machines.len());
         let keeps_quorum = |lost: u32| machines.iter().filter(|machine| lost & (1 << **machine) == 0).count() >= quorum;
         let all_keep_it = |count: usize| (0..1u32 << 7).filter(|lost| lost.count_ones() as usize == count).all(keeps_quorum);
-        prop_assert!(all_keep_it(zones.tolerated) && !all_keep_it(zones.tolerated + 1));
+        prop_assert!(all_keep_it(zones.tolerated_zone_failures) && !all_keep_it(zones.tolerated_zone_failures + 1));
         for zone in zones.zones {
             prop_assert_eq!(machines.len() - zone.validators.len() >= quorum, zone.loss == Replacement);
         }

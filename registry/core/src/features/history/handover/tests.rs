@@ -2,7 +2,7 @@
 
 use axolotl_common::{
     Epoch, Height, NodeId,
-    registry_api::{Heartbeat, StateReport},
+    registry_api::{Heartbeat, StateHistoryReport},
 };
 
 use super::unique_state;
@@ -58,21 +58,21 @@ fn a_node_that_leaves_runs_until_a_validator_has_its_pool() {
     let is_stopped = |state: &Cluster| {
         !planning::observe(state, NOW, None)
             .kernel
-            .dismissed_nodes
+            .operator_removed_nodes
             .is_empty()
     };
     assert!(is_stopped(&state), "earlier releases copy no pool");
     for (i, epoch, expected) in [(1, 0, false), (5, 1, false), (2, 1, true)] {
-        report(&mut state, i).pool_epoch = Some(Epoch(epoch));
+        report(&mut state, i).txpool_synced_epoch = Some(Epoch(epoch));
         assert_eq!(is_stopped(&state), expected, "node{i}");
     }
 }
 
 #[test]
 fn only_the_last_holder_of_old_state_is_warned_about() {
-    let held = |(first, oldest)| StateReport {
-        first: Height(first),
-        oldest: Height(oldest),
+    let held = |(first, oldest)| StateHistoryReport {
+        initial_state_height: Height(first),
+        oldest_readable_state: Height(oldest),
     };
     for (own, fourth, expected) in [
         ((0, 0), Some((0, 0)), None),

@@ -44,7 +44,7 @@ impl Network {
     pub(super) fn replaced() -> Self {
         let mut network = Self::new(0);
         for beat in &mut network.beats {
-            (beat.oldest, beat.floor) = (Height(61), Some(Height(1)));
+            (beat.oldest_block, beat.configured_oldest_block) = (Height(61), Some(Height(1)));
             beat.history = Some(HistoryReport::default());
         }
         network.round(&ALL);
@@ -87,12 +87,12 @@ impl Network {
     /// Lets the reader of a node's data call. Returns whether it is to go on.
     fn read(&mut self, number: u8, holds: &BlockRanges) -> bool {
         let offered = HistoryOffer {
-            reader: ProcessId([number; 16]),
+            reader_process: ProcessId([number; 16]),
             node: Some(NodeId::numbered(number.into())),
-            holds: Some(holds.clone()),
+            offered_blocks: Some(holds.clone()),
         };
         let work = offer(&mut self.state, offered, true, self.now).unwrap();
-        !work.missing.intersection(holds).is_empty()
+        !work.missing_blocks.intersection(holds).is_empty()
     }
 
     pub(super) fn readers(&mut self) -> Vec<NodeId> {
@@ -117,14 +117,14 @@ impl Network {
 
     fn report_disks(&mut self, disk_id: u32, free_mib: u64) {
         for beat in &mut self.beats {
-            beat.resources = Some(Resources {
+            beat.resources = Some(NodeResourceUsage {
                 cpu_percent: 0,
                 memory_bytes: 0,
                 disk_free_bytes: free_mib << 20,
                 disk_total_bytes: 100 * GIB,
                 disk_id,
                 data_bytes: 3 * GIB,
-                reads: None,
+                read_load: None,
                 finality: None,
             });
         }
@@ -136,7 +136,7 @@ impl Network {
 fn blocks_that_no_running_node_holds_are_missing_and_the_advice_names_a_holder() {
     let mut network = Network::replaced();
     assert_eq!(network.copies(), [missing(blocks(1, 60), &[])]);
-    network.beats[4].oldest = Height(1);
+    network.beats[4].oldest_block = Height(1);
     network.round(&ALL);
     assert_eq!(
         network.copies(),
@@ -156,14 +156,17 @@ fn only_trusted_and_intact_copies_count() {
         ),
         (|network| network.beats[4].data_lost = true, blocks(1, 60)),
         (
-            |network| network.beats[4].unfit = Some(Notice::new(UNFIT_CONFLICT, "")),
+            |network| network.beats[4].unfit_reason = Some(Notice::new(UNFIT_CONFLICT, "")),
             blocks(1, 60),
         ),
-        (|network| network.beats[4].gaps = blocks(7, 9), blocks(7, 9)),
+        (
+            |network| network.beats[4].damaged_block_ranges = blocks(7, 9),
+            blocks(7, 9),
+        ),
     ];
     for (index, (change, expected)) in changes.into_iter().enumerate() {
         let mut network = Network::replaced();
-        network.beats[4].oldest = Height(1);
+        network.beats[4].oldest_block = Height(1);
         change(&mut network);
         network.round(&ALL);
         let [HistoryWarning::HistoryMissing { blocks, .. }] = &network.copies()[..] else {
@@ -177,15 +180,15 @@ fn only_trusted_and_intact_copies_count() {
 fn damage_and_pruning_on_purpose_are_not_missing_history() {
     let mut network = Network::replaced();
     for beat in &mut network.beats {
-        (beat.history, beat.floor) = (None, Some(Height(61)));
+        (beat.history, beat.configured_oldest_block) = (None, Some(Height(61)));
         beat.damage = Some(DamageReport {
-            block: Some(Height(80)),
+            lowest_unrepaired_block: Some(Height(80)),
         });
     }
     network.round(&ALL);
     network.wait(600);
     assert_eq!(network.copies(), []);
-    network.beats[0].floor = Some(Height(41));
+    network.beats[0].configured_oldest_block = Some(Height(41));
     network.wait(10);
     assert_eq!(network.copies(), [missing(blocks(41, 60), &[])]);
 }
@@ -193,9 +196,9 @@ fn damage_and_pruning_on_purpose_are_not_missing_history() {
 #[test]
 fn a_single_copy_is_a_condition_only_while_no_backfill_progresses() {
     let mut network = Network::replaced();
-    network.beats[0].oldest = Height(1);
+    network.beats[0].oldest_block = Height(1);
     for oldest in (50..60).rev() {
-        network.beats[1].oldest = Height(oldest);
+        network.beats[1].oldest_block = Height(oldest);
         network.wait(120);
         assert_eq!(network.copies(), []);
     }
@@ -206,7 +209,7 @@ fn a_single_copy_is_a_condition_only_while_no_backfill_progresses() {
         nodes: labels(&[2, 3, 4]),
     };
     assert_eq!(network.copies(), [low]);
-    network.beats[1].oldest = Height(1);
+    network.beats[1].oldest_block = Height(1);
     network.wait(600);
     assert_eq!(network.copies(), []);
 }
@@ -234,7 +237,7 @@ fn kept_data_is_probed_in_turn_and_read_until_a_node_has_its_blocks() {
     network.wait(10);
     let offered = Vec::from_iter(network.offers.iter().filter_map(|offer| offer.node.clone()));
     assert_eq!(offered, labels(&[13]));
-    network.beats[2].oldest = Height(1);
+    network.beats[2].oldest_block = Height(1);
     network.wait(10);
     assert_eq!((network.readers(), network.copies()), (vec![], vec![]));
     assert!(!network.read(13, &blocks(20, 70)));
@@ -286,7 +289,7 @@ fn a_reader_that_is_silent_or_of_no_use_ends_the_promise() {
 #[test]
 fn an_accepted_loss_is_stored_covers_nothing_else_and_ends_when_the_blocks_return() {
     let mut network = Network::replaced();
-    let mut out = TurnOutput::new(
+    let mut out = EffectCollector::new(
         Moment {
             now: network.now,
             wall_ms: 0,
@@ -315,10 +318,10 @@ fn an_accepted_loss_is_stored_covers_nothing_else_and_ends_when_the_blocks_retur
     network.read(11, &blocks(65, 70));
     assert_eq!(network.erased(), labels(&[11]));
 
-    network.beats[0].oldest = Height(31);
+    network.beats[0].oldest_block = Height(31);
     network.wait(10);
     assert_eq!(network.stored.accepted_loss.blocks, blocks(1, 30));
-    network.beats[0].oldest = Height(61);
+    network.beats[0].oldest_block = Height(61);
     network.keep(&[], |_| {});
     network.wait(10);
     assert_eq!(network.copies(), [missing(blocks(31, 60), &[])]);
@@ -338,7 +341,7 @@ fn expendable_data_yields_one_at_a_time_when_its_own_disk_has_no_room_for_a_node
         network.report_disks(disk, free_mib);
         assert_eq!(network.erased(), erased, "{disk} {free_mib}");
     }
-    let mut out = TurnOutput::new(
+    let mut out = EffectCollector::new(
         Moment {
             now: network.now,
             wall_ms: 0,
@@ -366,7 +369,7 @@ fn a_spare_copy_yields_to_a_successor_and_the_last_copy_never_does() {
     };
     lose_quorum(&mut network);
     assert_eq!(network.erased(), [], "it has the last copy");
-    network.beats[0].oldest = Height(1);
+    network.beats[0].oldest_block = Height(1);
     network.wait(10);
     assert_eq!(network.erased(), [], "no seat is vacant");
     lose_quorum(&mut network);
@@ -376,7 +379,7 @@ fn a_spare_copy_yields_to_a_successor_and_the_last_copy_never_does() {
     });
     assert_eq!(network.erased(), [], "it may be a survivor");
     network.keep(&[11], |data| data.disk = Some(7));
-    network.beats[0].gaps = blocks(5, 5);
+    network.beats[0].damaged_block_ranges = blocks(5, 5);
     lose_quorum(&mut network);
     assert_eq!(network.erased(), [], "it has the last receipts of a block");
 }

@@ -42,8 +42,8 @@ impl Network {
         let beat = &mut self.beats[node - 1];
         beat.history = None;
         beat.height = Height(head);
-        beat.oldest = Height(head.saturating_sub(kept).max(1));
-        beat.floor = Some(beat.oldest);
+        beat.oldest_block = Height(head.saturating_sub(kept).max(1));
+        beat.configured_oldest_block = Some(beat.oldest_block);
     }
 
     /// Lets the validators report this head.
@@ -54,12 +54,12 @@ impl Network {
         self.wait(10);
     }
 
-    fn output(&self) -> TurnOutput {
+    fn output(&self) -> EffectCollector {
         let at = Moment {
             now: self.now,
             wall_ms: 0,
         };
-        TurnOutput::new(at, 1)
+        EffectCollector::new(at, 1)
     }
 
     /// Reads the floor from the store again, as a start of the registry does.
@@ -104,13 +104,13 @@ impl Network {
             archived: Some(ArchivedBlock {
                 height: Height(newest),
                 timestamp: 0,
-                at_head: true,
+                was_chain_head: true,
             }),
             oldest_block: Some(Height(oldest)),
             failure: Some("the packs are in cold storage".to_owned()),
             ..ArchiveProgress::default()
         };
-        let at = self.output().at;
+        let at = self.output().input_time;
         self.state.archive_lag.report(at, Height(newest), progress);
     }
 }
@@ -183,7 +183,7 @@ fn only_an_operator_raises_the_floor() {
         let floor = floor::shown(&network.state).unwrap().at(Height(9_001));
         if is_raised {
             assert_eq!(network.copies(), [], "{index}");
-            assert!(floor >= network.beats[0].oldest, "{index}: {floor}");
+            assert!(floor >= network.beats[0].oldest_block, "{index}: {floor}");
         } else {
             assert_eq!(network.missing(), blocks(1, 8_000), "{index}");
             assert_eq!(floor, Height(1), "{index}");
@@ -225,7 +225,7 @@ fn a_chain_that_prunes_everywhere_misses_nothing_and_stops_writing() {
 fn a_store_without_a_floor_takes_the_claims_of_its_records() {
     let mut network = Network::mixed(None);
     let record = NodeRecord {
-        full_copy: true,
+        keeps_all_blocks: true,
         ..network.record(5).clone()
     };
     network.stored.nodes.insert(record.label.clone(), record);

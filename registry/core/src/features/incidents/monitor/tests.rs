@@ -2,7 +2,7 @@
 
 use axolotl_common::{
     NodeId,
-    registry_api::{ClientImpact, IncidentStage, Resolution, SampleRange},
+    registry_api::{ClientImpact, IncidentStage, Resolution, SampleTimeRange},
 };
 use serde_json::json;
 
@@ -17,7 +17,7 @@ use crate::inputs::{
 fn impact(longest_wait_ms: Option<u32>, complete: bool) -> Option<ClientImpact> {
     Some(ClientImpact {
         longest_wait_ms,
-        complete,
+        covers_whole_incident: complete,
     })
 }
 
@@ -35,7 +35,7 @@ fn a_restart_has_its_timeline_and_outlives_the_registry() {
         (4, Some(5_000)),
     ]);
     let ended = cluster.incident();
-    let stages: Vec<_> = ended.timeline.iter().map(|step| step.stage).collect();
+    let stages: Vec<_> = ended.steps.iter().map(|step| step.stage).collect();
     let expected = [
         IncidentStage::Detected,
         IncidentStage::Started,
@@ -111,12 +111,18 @@ fn heartbeats_become_samples() {
     (0..2).for_each(|_| cluster.everybody(Some(700)));
     (0..4).for_each(|_| cluster.without_the_last(None));
     let Life { core, at, .. } = &cluster.life;
-    let samples = core.views().samples(*at, SampleRange::TenMinutes, None);
+    let samples = core.views().samples(*at, SampleTimeRange::TenMinutes, None);
     // The crash lies between two samples, and shows nevertheless.
-    assert_eq!(samples.chain.voting[2..4], [Some(4), Some(3)]);
+    assert_eq!(
+        samples.chain.min_voting_validators[2..4],
+        [Some(4), Some(3)]
+    );
     assert_eq!(samples.chain.longest_wait_ms[2..4], [Some(40), Some(700)]);
     assert_eq!(samples.chain.longest_wait_ms[5], Some(0));
-    assert_eq!(samples.nodes[3].pending[3..], [Some(0), None, None]);
+    assert_eq!(
+        samples.nodes[3].max_pending_transactions[3..],
+        [Some(0), None, None]
+    );
 }
 
 #[test]

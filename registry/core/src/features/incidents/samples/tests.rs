@@ -34,7 +34,11 @@ fn take(samples: &mut Samples, sample: u64, beats: &[Heartbeat], validators: usi
     assert!(!samples.is_due(at + SAMPLE_INTERVAL / 2));
 }
 
-fn shown(samples: &Samples, range: SampleRange, wanted: Option<&[NodeId]>) -> SamplesResponse {
+fn shown(
+    samples: &Samples,
+    range: SampleTimeRange,
+    wanted: Option<&[NodeId]>,
+) -> TimeSeriesResponse {
     let now = time_of(samples.chain.newest());
     let wall_ms = START_MS + now.as_millis() as u64;
     samples.shown(Moment { now, wall_ms }, range, wanted)
@@ -60,17 +64,20 @@ fn rates_are_the_median_of_the_validators_and_ignore_restarts() {
         beats[0].height.0 = 1_000_000 * sample;
         take(&mut samples, sample, &beats, 3);
     }
-    let SamplesResponse {
+    let TimeSeriesResponse {
         chain,
         nodes,
-        start,
+        first_sample_time: start,
         ..
-    } = shown(&samples, SampleRange::Hour, None);
+    } = shown(&samples, SampleTimeRange::Hour, None);
     assert_eq!(start, rfc3339(START_MS));
     assert_eq!(chain.blocks_per_second, [None, None, Some(2.5), None]);
     let transactions = chain.transactions_per_second[2].unwrap();
     assert!((499.5..=500.0).contains(&transactions), "{transactions}");
-    assert_eq!(chain.voting, [None, Some(3), Some(3), Some(3)]);
+    assert_eq!(
+        chain.min_voting_validators,
+        [None, Some(3), Some(3), Some(3)]
+    );
     assert_eq!(nodes[0].memory_bytes[3], Some(64 << 20));
     let free = nodes[0].disk_free_bytes[3].unwrap();
     assert!(free.abs_diff(123_456_789_012) < 123_456_789, "{free}");
@@ -96,17 +103,26 @@ fn a_day_is_kept_with_its_peaks_and_gaps() {
             usize::from(!is_peak),
         );
     }
-    let day = shown(&samples, SampleRange::Day, None);
-    assert_eq!((day.step_s, day.chain.voting.len()), (300, 288));
-    assert_eq!(day.start, rfc3339(START_MS + 10 * 300_000));
-    assert_eq!(day.chain.voting[285..], [Some(1), None, Some(0)]);
-    assert_eq!(day.nodes[0].pending[285..], [Some(1), None, Some(900)]);
+    let day = shown(&samples, SampleTimeRange::Day, None);
+    assert_eq!(
+        (day.sample_interval_s, day.chain.min_voting_validators.len()),
+        (300, 288)
+    );
+    assert_eq!(day.first_sample_time, rfc3339(START_MS + 10 * 300_000));
+    assert_eq!(
+        day.chain.min_voting_validators[285..],
+        [Some(1), None, Some(0)]
+    );
+    assert_eq!(
+        day.nodes[0].max_pending_transactions[285..],
+        [Some(1), None, Some(900)]
+    );
     assert_eq!(day.nodes[0].cpu_percent[285..], [Some(10), None, Some(20)]);
     assert_eq!(day.nodes[0].cpu_percent[0], Some(10));
     assert_eq!(samples.nodes.len(), 1, "a node is forgotten after a day");
 
-    let recent = shown(&samples, SampleRange::TenMinutes, None);
-    let (gap, rest) = recent.nodes[0].pending.split_at(30);
+    let recent = shown(&samples, SampleTimeRange::TenMinutes, None);
+    let (gap, rest) = recent.nodes[0].max_pending_transactions.split_at(30);
     assert_eq!(gap, [None; 30], "no value of the hour before shows through");
     assert_eq!((rest.len(), rest[26]), (30, Some(900)));
 }
@@ -132,9 +148,9 @@ fn the_largest_fleet_stays_within_the_bound_while_nodes_come_and_go() {
         assert!(beats.iter().all(is_sampled), "at sample {sample}");
     }
     assert_eq!(samples.nodes.len(), MAX_SAMPLED_NODES);
-    let day = shown(&samples, SampleRange::Day, None);
+    let day = shown(&samples, SampleTimeRange::Day, None);
     assert_eq!(
-        (day.nodes.len(), day.available.len()),
+        (day.nodes.len(), day.nodes_with_samples.len()),
         (MAX_NODES_SHOWN, MAX_SAMPLED_NODES)
     );
     let kept = day.nodes[0].cpu_percent.iter().flatten().count();
@@ -151,7 +167,7 @@ fn when_too_many_nodes_run_validators_come_first() {
     take(&mut samples, 2, &beats, 1);
     assert_eq!(samples.nodes.len(), MAX_SAMPLED_NODES);
     let wanted = labels(most..most + 6);
-    let nodes = shown(&samples, SampleRange::Hour, Some(&wanted)).nodes;
+    let nodes = shown(&samples, SampleTimeRange::Hour, Some(&wanted)).nodes;
     let shown: Vec<_> = nodes.into_iter().map(|node| node.id).collect();
     assert_eq!(shown, [most + 5, most].map(NodeId::numbered));
 }
@@ -175,7 +191,10 @@ fn base_fees_keep_three_digits_from_a_wei_to_an_ether() {
             }],
             1,
         );
-        let found = shown(&samples, SampleRange::Hour, None).chain.base_fee_wei[1].unwrap();
+        let found = shown(&samples, SampleTimeRange::Hour, None)
+            .chain
+            .base_fee_wei[1]
+            .unwrap();
         assert!(found.abs_diff(wei) <= error, "{found} for {wei}");
     }
 }

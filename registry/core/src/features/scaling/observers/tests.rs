@@ -19,7 +19,7 @@ fn observed(world: &World, reads: &[u32], wanted: usize) -> PlanInput {
     let mut observed = world.observe();
     for (number, reads) in (5..).zip(reads) {
         let mut place = observed.kernel.instances[0].clone();
-        (place.label, place.number) = (NodeId::numbered(number), number);
+        (place.label, place.node_number) = (NodeId::numbered(number), number);
         (place.origin, place.has_or_gets_seat) = (InstanceOrigin::Registry, false);
         observed.observers.present.push(Observer {
             label: place.label.clone(),
@@ -42,7 +42,10 @@ fn actions(world: &World, observed: &PlanInput) -> Vec<PlanAction> {
 fn missing_observers_are_added_and_idle_ones_go_first() {
     let world = World::new(4, 10, true);
     let spawn = |have, wanted| PlanAction::Spawn {
-        why: SpawnReason::Observers { have, wanted },
+        why: SpawnReason::Observers {
+            current_observers: have,
+            target_observers: wanted,
+        },
     };
     let remove = |number| PlanAction::Remove {
         label: NodeId::numbered(number),

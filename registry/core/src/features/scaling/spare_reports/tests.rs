@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axolotl_common::{
     Height, NodeId,
-    registry_api::{CatchUp, Resources, Role, SpareStatus},
+    registry_api::{CatchUpProgress, NodeResourceUsage, Role, SpareStatus},
 };
 
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
     kernel::discovery,
     planning,
     types::{
-        instance::{InstanceOrigin, ManagedRecord},
+        instance::{InstanceOrigin, StoredManagedNode},
         plan::{Plan, PlanAction, SpawnReason},
         reason::RemovalReason,
     },
@@ -58,7 +58,7 @@ fn a_spare_stands_by_and_is_polled_while_it_is_not_ready() {
     let mut state = with_spare(true);
     let seen = |state: &Cluster, now| {
         let health = discovery::health(&state.kernel, now, &NodeId::numbered(5), true).unwrap();
-        let ready = shown(state, now).ready;
+        let ready = shown(state, now).ready_count;
         (ready, health.role, health.heartbeat_interval_ms)
     };
     assert_eq!(seen(&state, AT), (1, Role::Standby, 0));
@@ -79,7 +79,7 @@ fn a_spare_that_misses_a_heartbeat_is_not_ready() {
     let mut state = with_spare(true);
     for (second, ready) in [(6, 1), (8, 0)] {
         pass(&mut state, AT + second * SECOND, 100, None);
-        assert_eq!(shown(&state, AT + second * SECOND).ready, ready);
+        assert_eq!(shown(&state, AT + second * SECOND).ready_count, ready);
     }
 }
 
@@ -101,7 +101,10 @@ fn a_stalled_spare_is_replaced() {
         .kernel
         .fleet
         .update(&label, &mut output(), |record| record.removing = Some(why));
-    let why = SpawnReason::Spares { have: 0, wanted: 1 };
+    let why = SpawnReason::Spares {
+        current_spares: 0,
+        target_spares: 1,
+    };
     let actions = planning::plan(&mut state, now, None).actions;
     assert_eq!(actions.first(), Some(&PlanAction::Spawn { why }));
 }
@@ -114,7 +117,7 @@ fn a_spare_that_waits_for_its_start_has_not_stalled() {
     for number in 1..=4 {
         manage(&mut state, number);
     }
-    let inherited = ManagedRecord::new(5, InstanceOrigin::Registry);
+    let inherited = StoredManagedNode::new(5, InstanceOrigin::Registry);
     state.kernel.fleet.put(vec![inherited], &mut output());
     for second in [0, 10, 20, 30, 40] {
         let plan = pass(&mut state, AT + second * SECOND, 100, None);
@@ -147,10 +150,10 @@ fn a_spare_that_copies_contract_storage_has_not_stalled() {
         let now = AT + second * SECOND;
         beat_of(&mut state, now, 5, &[], |beat| {
             beat.height = Height(100);
-            beat.catching_up = Some(CatchUp::State {
+            beat.catching_up = Some(CatchUpProgress::State {
                 accounts: 7,
                 percent: 50,
-                left_s: None,
+                seconds_left: None,
             });
         });
         assert_eq!(
@@ -171,18 +174,18 @@ fn spares_leave_the_space_of_one_node_on_a_shared_disk() {
     ];
     for (shares_disk, free, expected) in table {
         let mut state = with_spare(true);
-        state.kernel.rules.shares_disk = shares_disk;
+        state.kernel.rules.nodes_share_disk = shares_disk;
         // One validator is an archive, and one still fetches the older blocks.
         for (i, data_bytes) in (1..).zip([900, 100, 10, 100]) {
             beat_of(&mut state, AT + SECOND, i, &[], |beat| {
-                beat.resources = Some(Resources {
+                beat.resources = Some(NodeResourceUsage {
                     cpu_percent: 0,
                     memory_bytes: 0,
                     disk_free_bytes: free,
                     disk_total_bytes: 2_000,
                     disk_id: 0,
                     data_bytes,
-                    reads: None,
+                    read_load: None,
                     finality: None,
                 });
             });

@@ -44,7 +44,7 @@ fn wait(world: &mut World, steps: u8) {
 fn ready(world: &World) -> BTreeSet<u64> {
     let candidates = world.observe().kernel.candidates.into_iter();
     let ready = candidates.filter(|candidate| candidate.stage == CandidateStage::Ready);
-    ready.map(|candidate| candidate.number).collect()
+    ready.map(|candidate| candidate.node_number).collect()
 }
 
 fn actions(world: &World, observed: &PlanInput) -> Vec<PlanAction> {
@@ -52,7 +52,10 @@ fn actions(world: &World, observed: &PlanInput) -> Vec<PlanAction> {
 }
 
 fn spawn(have: usize, wanted: usize) -> PlanAction {
-    let why = SpawnReason::Spares { have, wanted };
+    let why = SpawnReason::Spares {
+        current_spares: have,
+        target_spares: wanted,
+    };
     PlanAction::Spawn { why }
 }
 
@@ -136,7 +139,7 @@ fn spares_are_added_when_nothing_is_in_the_way() {
             },
             0,
         ),
-        ("no runtime", |o| o.kernel.runs_nodes = false, 0),
+        ("no runtime", |o| o.kernel.runtime_starts_nodes = false, 0),
         (
             "a back-off",
             |o| {
@@ -158,9 +161,10 @@ fn spares_are_added_when_nothing_is_in_the_way() {
         (
             "no contact",
             |o| {
-                o.kernel
-                    .inhibitors
-                    .push(Inhibitor::Contact { have: 0, needed: 2 });
+                o.kernel.inhibitors.push(Inhibitor::Contact {
+                    validators_heard_from: 0,
+                    required_validators: 2,
+                });
             },
             0,
         ),

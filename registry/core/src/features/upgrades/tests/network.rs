@@ -8,8 +8,8 @@ use std::{
 
 use axolotl_common::{
     Epoch, Fork, ForkActivation, ForkChange, Height, KeyPair, NodeId, ProcessId, PublicKey,
-    Versions, VolumeId,
-    genesis::{GenesisTemplate, Timing},
+    SupportedVersions, VolumeId,
+    genesis::{ConsensusTiming, GenesisTemplate},
     recovery::StartId,
     registry_api::{
         Heartbeat, Notice, RegisterRequest, Role, RuntimeInfo, StatusResponse, UpgradePhase,
@@ -25,7 +25,7 @@ use crate::{
     kernel::settings::CoreSettings,
     types::{
         call::{CallError, VerifiedCaller},
-        effect::{Effect, Moment, Outcome},
+        effect::{Effect, InputOutcome, Moment},
         instance::{
             CrashCause, Instance, InstanceExit, InstanceOrigin, ListedInstance,
             RuntimeCapabilities, RuntimeChange, RuntimeCommand, SpawnSpec,
@@ -94,7 +94,7 @@ fn key(node: u64) -> PublicKey {
 fn settings(n: u64) -> CoreSettings {
     CoreSettings {
         rules: ClusterRules::for_validators(n as usize),
-        genesis: GenesisTemplate::development(&Timing::default()),
+        genesis: GenesisTemplate::development(&ConsensusTiming::default()),
         authority: KeyPair::from_seed(&[99; 32]).into(),
         appointment: None,
     }
@@ -109,7 +109,7 @@ fn open(stored: &mut StoreContents, n: u64, number: u8) -> Core {
     settle(stored, opened)
 }
 
-fn settle<T>(stored: &mut StoreContents, outcome: Outcome<T>) -> T {
+fn settle<T>(stored: &mut StoreContents, outcome: InputOutcome<T>) -> T {
     for effect in outcome.effects {
         if let Effect::Persist(write) = effect {
             stored.write(&write).unwrap();
@@ -151,7 +151,7 @@ impl Network {
         network
     }
 
-    fn input<T>(&mut self, input: impl FnOnce(&mut Core, Moment) -> Outcome<T>) -> T {
+    fn input<T>(&mut self, input: impl FnOnce(&mut Core, Moment) -> InputOutcome<T>) -> T {
         let at = Moment {
             now: self.clock - self.started,
             wall_ms: 1_000_000 + self.clock.as_millis() as u64,
@@ -215,7 +215,7 @@ impl Network {
         let request = UpgradeRequest {
             release: release.to_owned(),
             max_unavailable: 1,
-            allow_stop,
+            allow_chain_halt: allow_stop,
             node_timeout_s: TIMEOUT_S,
         };
         let release = release.to_owned();
@@ -259,7 +259,12 @@ impl Network {
             self.input(|core, at| core.governance().change_forks(at, ForkChange::Cancel));
         assert_eq!(cancelled.unwrap().code, "epoch_signed");
         let chain = self.core.state().membership.chain().unwrap();
-        chain.pending.as_ref().unwrap().record.expiry_height
+        chain
+            .pending_epoch_record
+            .as_ref()
+            .unwrap()
+            .record
+            .expiry_height
     }
 
     /// Sets the gas limit from a height on, or cancels that.
@@ -293,7 +298,7 @@ impl Network {
     /// Puts the newest signed record into force.
     pub(super) fn carry(&mut self) {
         let chain = self.core.state().membership.chain().unwrap();
-        self.carry_epoch(*chain.records.keys().next_back().unwrap());
+        self.carry_epoch(*chain.epoch_records.keys().next_back().unwrap());
     }
 
     /// Puts a signed record into force.
@@ -366,11 +371,11 @@ impl Network {
         let protocol = if release == Some("foreign") { 9 } else { 1 };
         let request = RegisterRequest {
             node_id: Some(NodeId::numbered(node)),
-            is_leader: node == 1,
+            wants_first_seat: node == 1,
             role: Role::Validator,
             volume_id: VolumeId([number; 16]),
-            incarnation: process.instance.generation,
-            process: ProcessId([process.instance.generation as u8; 16]),
+            incarnation: process.instance.spawn_attempt,
+            process: ProcessId([process.instance.spawn_attempt as u8; 16]),
             genesis_hash: None,
             epoch: None,
             addresses: vec![format!("/dns4/node{node}/tcp/50051")],
@@ -378,23 +383,23 @@ impl Network {
             rpc_url: format!("http://node{node}:8545"),
             version: String::new(),
             zone: None,
-            versions: Versions {
-                charter: false,
-                protocol_from: protocol,
-                protocol_to: protocol,
-                owners: true,
+            versions: SupportedVersions {
+                supports_charter: false,
+                oldest_protocol: protocol,
+                newest_protocol: protocol,
+                supports_owners: true,
                 data_format: if release == Some("converts") { 2 } else { 1 },
                 fork: match release {
                     Some("good") => NEXT_FORK,
                     _ => Fork::OSAKA,
                 },
-                params: (release == Some("good")).into(),
+                newest_params_version: (release == Some("good")).into(),
             },
         };
         self.counter += 1;
         let signed = VerifiedCaller {
             key: key(node),
-            counter: self.counter,
+            request_counter: self.counter,
         };
         let token = TokenId::Instance(NodeId::numbered(node));
         let registered =
@@ -411,39 +416,39 @@ impl Network {
         let report = |(other, at): (&u64, &Now)| VoteReport {
             validator: key(*other),
             height,
-            age_ms: (self.clock - *at).as_millis() as u64,
-            missing_ms: None,
+            last_vote_age_ms: (self.clock - *at).as_millis() as u64,
+            votes_missing_for_ms: None,
         };
         self.counter += 1;
         let beat = Heartbeat {
             node_id: NodeId::numbered(node),
-            incarnation: process.instance.generation,
-            seq: self.counter,
+            incarnation: process.instance.spawn_attempt,
+            sequence_number: self.counter,
             height,
-            oldest: Height(1),
+            oldest_block: Height(1),
             epoch: if self.slow == Some(node) { Epoch(0) } else { self.epoch },
-            record: None,
+            epoch_record_hash: None,
             leader: Some(key(1)),
             tx_pool_size: 0,
             tx_pool_queued: 0,
             base_fee: None,
             certificate: None,
-            timestamp: None,
+            head_timestamp: None,
             damage: None,
-            past_halt: None,
-            epoch_ends: Vec::new(),
-            floor: None,
-            gaps: axolotl_common::BlockRanges::default(),
+            recently_ended_halt: None,
+            epoch_end_certificates: Vec::new(),
+            configured_oldest_block: None,
+            damaged_block_ranges: axolotl_common::BlockRanges::default(),
             tls_expiry: None,
             proposal: None,
-            pool_epoch: None,
+            txpool_synced_epoch: None,
             state: None,
             data_lost: false,
-            archive: false,
+            is_archive_node: false,
             params: None,
             history: None,
-            peers: 3,
-            reachable: Vec::new(),
+            peer_count: 3,
+            reachable_peers: Vec::new(),
             syncing: false,
             catching_up: None,
             resources: self.free_bytes.map(|free| {
@@ -453,15 +458,15 @@ serde_json::from_value(found).unwrap()
             last_commit_age_ms: Some(0),
             commits: None,
             voting: self.votes(node),
-            unfit: None,
-            sealed: None,
+            unfit_reason: None,
+            sealed_epoch: None,
             votes: others.map(report).collect(),
             proposal_faults: Vec::new(),
             evidence: Vec::new(),
         };
         let signed = VerifiedCaller {
             key: key(node),
-            counter: self.counter,
+            request_counter: self.counter,
         };
         let taken = self.input(|core, at| core.nodes().heartbeat(at, signed, beat));
         taken.unwrap();
@@ -494,28 +499,29 @@ serde_json::from_value(found).unwrap()
     fn spawn(&mut self, spec: &SpawnSpec) {
         let instance = Instance {
             node: spec.node.clone(),
-            generation: spec.generation,
+            spawn_attempt: spec.spawn_attempt,
             info: RuntimeInfo::Process { pid: 1 },
-            token: format!("{}/{}", spec.number, spec.generation),
+            runtime_handle: format!("{}/{}", spec.node_number, spec.spawn_attempt),
             public_rpc_url: None,
             machine: None,
         };
-        self.restarts.push((spec.number, spec.release.clone()));
-        if spec.release.as_deref() == Some("missing") {
+        self.restarts
+            .push((spec.node_number, spec.program_path_or_image.clone()));
+        if spec.program_path_or_image.as_deref() == Some("missing") {
             let fault = Notice::new("engine_no_image", "there is no such image".to_owned());
             self.input(|core, at| core.runtime().spawn_failed(at, &spec.node, fault));
             return;
         }
         let process = Process {
             instance: instance.clone(),
-            release: spec.release.clone(),
+            release: spec.program_path_or_image.clone(),
             since: self.clock,
             is_registered: false,
         };
-        self.processes.insert(spec.number, process);
+        self.processes.insert(spec.node_number, process);
         self.input(|core, at| core.runtime().spawned(at, instance));
-        if spec.release.as_deref() == Some("crashes") {
-            self.crash(spec.number);
+        if spec.program_path_or_image.as_deref() == Some("crashes") {
+            self.crash(spec.node_number);
         }
     }
 
@@ -534,8 +540,16 @@ serde_json::from_value(found).unwrap()
 
     fn end(&mut self, node: u64, exit: InstanceExit) {
         if let Some(process) = self.processes.remove(&node) {
-            let Instance { node, token, .. } = process.instance;
-            let change = RuntimeChange::Ended { node, token, exit };
+            let Instance {
+                node,
+                runtime_handle: token,
+                ..
+            } = process.instance;
+            let change = RuntimeChange::Ended {
+                node,
+                runtime_handle: token,
+                exit,
+            };
             self.input(|core, at| core.runtime().instance_changed(at, change));
         }
     }

@@ -1,10 +1,10 @@
-use axolotl_common::recovery::{Promises, StartId};
+use axolotl_common::recovery::{RegistryPromises, StartId};
 
 use super::*;
 
 fn start(counter: u64) -> RegistryStart {
     RegistryStart {
-        counter,
+        start_number: counter,
         id: StartId([1; 16]),
     }
 }
@@ -21,12 +21,12 @@ fn a_validator_that_lies_at_every_takeover_cannot_exhaust_the_start_counters() {
                 };
                 is_credible(&answer, &[own], generation)
             };
-            let highest = (own.counter..).take_while(is_believed).last().unwrap();
-            assert!(highest > own.counter + 800, "{take_over}: {highest}");
+            let highest = (own.start_number..).take_while(is_believed).last().unwrap();
+            assert!(highest > own.start_number + 800, "{take_over}: {highest}");
             own = start(highest + 1);
-            let met = Promises::default().accept_registry_with_offline_keys(
-                axolotl_common::Mandate {
-                    generation,
+            let met = RegistryPromises::default().accept_registry_with_offline_keys(
+                axolotl_common::AuthorityMandate {
+                    authority_generation: generation,
                     unanchored: None,
                 },
                 &[own],

@@ -24,12 +24,12 @@ fn key(i: u8) -> PublicKey {
 fn set(n: u8, rule: QuorumRule) -> ValidatorSet {
     let chain = ChainRef {
         id: ChainId(7),
-        genesis: Hash([9; 32]),
+        genesis_hash: Hash([9; 32]),
     };
     let record = EpochRecord {
         number: Epoch(0),
         kind: RecordKind::Planned,
-        succeeds: Hash([0; 32]),
+        predecessor_hash: Hash([0; 32]),
         members: (1..=n)
             .map(|i| Member {
                 node_id: NodeId::numbered(i.into()),
@@ -49,8 +49,8 @@ fn silent(i: u8) -> VoteReport {
     VoteReport {
         validator: key(i),
         height: Height(90),
-        age_ms: 9_000,
-        missing_ms: Some(8_500),
+        last_vote_age_ms: 9_000,
+        votes_missing_for_ms: Some(8_500),
     }
 }
 
@@ -58,8 +58,8 @@ fn heard(i: u8) -> VoteReport {
     VoteReport {
         validator: key(i),
         height: HEAD,
-        age_ms: 20,
-        missing_ms: None,
+        last_vote_age_ms: 20,
+        votes_missing_for_ms: None,
     }
 }
 
@@ -94,7 +94,7 @@ fn judged(
             is_leader: *i == 1,
             head: HEAD,
             reported_at: at(50),
-            votes,
+            last_received_votes: votes,
         })
         .collect();
     find_silent_members(set, &reporters, known, at(50))
@@ -359,7 +359,10 @@ fn the_not_voting_symptom_names_the_reporters_and_the_age_of_the_last_vote() {
     };
     let symptom = silence.symptom(at(13));
     assert_eq!(symptom.code.code(), "not_voting");
-    assert_eq!((symptom.height, symptom.age_ms), (Height(80), 12_000));
+    assert_eq!(
+        (symptom.height, symptom.last_vote_age_ms),
+        (Height(80), 12_000)
+    );
     assert_eq!(symptom.reporters, silence.reporters);
     let said = "its votes have not reached node2, node3 for 12 s, the last was for height 80";
     assert!(symptom.text.starts_with(said), "{}", symptom.text);

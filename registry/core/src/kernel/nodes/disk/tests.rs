@@ -12,8 +12,8 @@ struct Disk {
     trend: DiskTrend,
     now: Now,
     incarnation: u64,
-    resources: Resources,
-    context: DiskContext,
+    resources: NodeResourceUsage,
+    context: DiskForecastContext,
 }
 
 impl Disk {
@@ -22,20 +22,20 @@ impl Disk {
             trend: DiskTrend::default(),
             now: Now::ZERO,
             incarnation: 1,
-            resources: Resources {
+            resources: NodeResourceUsage {
                 cpu_percent: 0,
                 memory_bytes: 0,
                 disk_free_bytes: 72 * GB,
                 disk_total_bytes: 100 * GB,
                 disk_id: 1,
                 data_bytes: 20 * GB,
-                reads: None,
+                read_load: None,
                 finality: None,
             },
-            context: DiskContext {
-                window: 6 * HOUR,
+            context: DiskForecastContext {
+                forecast_window: 6 * HOUR,
                 data_limit_bytes: None,
-                is_fetching: false,
+                has_bulk_fetching_node: false,
                 neighbour_bytes_per_day: None,
             },
         }
@@ -92,9 +92,9 @@ fn restarts_syncs_resizes_and_single_large_steps_do_not_change_the_growth_rate()
         disk.write(7_200_000_000);
     };
     let sync: Event = |disk| {
-        disk.context.is_fetching = true;
+        disk.context.has_bulk_fetching_node = true;
         disk.run(HOUR, |disk| disk.write(120 * STEP));
-        disk.context.is_fetching = false;
+        disk.context.has_bulk_fetching_node = false;
     };
     let resize: Event = |disk| {
         // The file system reserves a part of the new space.
@@ -188,7 +188,7 @@ fn a_restarted_registry_has_a_forecast_at_once() {
 fn the_disk_warning_starts_below_seven_days_and_ends_only_above_nine() {
     let mut disk = Disk::new();
     disk.grow(HOUR);
-    disk.context.is_fetching = true;
+    disk.context.has_bulk_fetching_node = true;
     for (days, is_filling) in [(8, false), (6, true), (8, true), (10, false)] {
         disk.run(BEAT, |disk| {
             disk.resources.disk_free_bytes = days * 1_440 * STEP;
@@ -199,14 +199,14 @@ fn the_disk_warning_starts_below_seven_days_and_ends_only_above_nine() {
 
 #[test]
 fn the_data_limit_caps_free_and_total_space_if_it_is_smaller_than_the_disk() {
-    let resources = Resources {
+    let resources = NodeResourceUsage {
         cpu_percent: 0,
         memory_bytes: 0,
         disk_free_bytes: 50 * GB,
         disk_total_bytes: 100 * GB,
         disk_id: 1,
         data_bytes: 7 * GB,
-        reads: None,
+        read_load: None,
         finality: None,
     };
     let table = [

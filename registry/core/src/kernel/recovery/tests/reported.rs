@@ -1,7 +1,7 @@
 //! Records that nodes report to a store that lacks them.
 
 use axolotl_common::{
-    Approval, Authorities, Decision, Epoch, Hash, OfflineKeys, SignedRecord,
+    ApprovableDecision, Approval, Epoch, GenesisAuthorities, Hash, OfflineKeys, SignedRecord,
     membership::RecordKind, registry_api::RecoveryAnswer,
 };
 
@@ -31,7 +31,7 @@ fn a_nodes_staged_draft_is_kept_once_it_reports_a_record_that_gives_it_a_seat() 
     let (mut world, old) = (lost(4, 2), World::new(4));
     let record = recover(&mut world);
     let mut answers = CollectedAnswers::default();
-    let met = world.memory.starts[0];
+    let met = world.memory.registry_starts[0];
     for (mut answer, heard) in [(RecoveryAnswer::default(), false), (report(&record), true)] {
         answer.newest_registry_start = Some(met);
         answer.staged.clone_from(&world.nodes[&7].staged);
@@ -41,7 +41,7 @@ fn a_nodes_staged_draft_is_kept_once_it_reports_a_record_that_gives_it_a_seat() 
         );
         let said = answers.of(&public(7)).unwrap();
         assert_eq!(
-            (said.accepted_start, said.staged_draft.is_some()),
+            (said.accepted_registry_start, said.staged_draft.is_some()),
             (Some(met), heard)
         );
     }
@@ -52,7 +52,7 @@ fn a_nodes_staged_draft_is_kept_once_it_reports_a_record_that_gives_it_a_seat() 
 fn a_record_that_cannot_be_verified_holds_up_a_recovery_only_if_a_validator_reports_it() {
     let genuine = recover(&mut lost(4, 2)).record;
     let mut of_later_epoch = genuine.clone();
-    of_later_epoch.succeeds = Hash([3; 32]);
+    of_later_epoch.predecessor_hash = Hash([3; 32]);
     for record in [genuine, of_later_epoch] {
         let unacknowledged = record.sign(&CHAIN, &key(200));
         for (reporter, recovers) in [(1, false), (7, true)] {
@@ -74,8 +74,8 @@ fn a_forced_record_needs_the_consent_of_the_offline_keys() {
     world.tick();
     assert_eq!(world.recover(&ACCEPT), Ok(()));
     let mut forced = recover(&mut world);
-    let authorities = Authorities {
-        genesis_key: Some(public(200)),
+    let authorities = GenesisAuthorities {
+        first_authority_key: Some(public(200)),
         offline_keys: Some(OfflineKeys {
             keys: vec![public(201)],
             threshold: 1,
@@ -86,7 +86,9 @@ fn a_forced_record_needs_the_consent_of_the_offline_keys() {
         ..old.epochs()
     };
     assert!(!epochs.is_proven_by_validators(&forced));
-    let loss = Decision::DataLoss { epoch: Epoch(0) };
+    let loss = ApprovableDecision::DataLoss {
+        lost_epoch: Epoch(0),
+    };
     forced.approvals = vec![Approval::new(&CHAIN, &loss, &key(201))];
     assert!(epochs.is_proven_by_validators(&forced));
 }
@@ -94,7 +96,13 @@ fn a_forced_record_needs_the_consent_of_the_offline_keys() {
 #[test]
 fn a_padded_record_is_not_stored() {
     let (mut record, old) = (recover(&mut lost(4, 2)), World::new(4));
-    let junk = Approval::new(&CHAIN, &Decision::DataLoss { epoch: Epoch(0) }, &key(9));
+    let junk = Approval::new(
+        &CHAIN,
+        &ApprovableDecision::DataLoss {
+            lost_epoch: Epoch(0),
+        },
+        &key(9),
+    );
     record.approvals = vec![junk; 50_000];
     let forged = SignedRecord {
         signature: junk.signature,
@@ -126,7 +134,10 @@ fn a_new_member_of_the_planned_record_in_a_locked_block_counts_as_a_survivor() {
     world.turn(5, true);
     let record = recover(&mut world).record;
     assert_eq!(record.kind, RecordKind::Recovery);
-    assert_eq!(record.succeeds, world.carried.unwrap().record_hash());
+    assert_eq!(
+        record.predecessor_hash,
+        world.carried.unwrap().record_hash()
+    );
 }
 
 #[test]
@@ -156,5 +167,5 @@ fn the_others_recover_when_the_only_locked_survivor_is_lost_after_its_seal() {
     world.turn(1, false);
     world.turn(8, true);
     let genesis = world.set().record_hash();
-    assert_eq!(recover(&mut world).record.succeeds, genesis);
+    assert_eq!(recover(&mut world).record.predecessor_hash, genesis);
 }

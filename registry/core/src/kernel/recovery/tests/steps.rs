@@ -9,7 +9,7 @@ use axolotl_common::{
 
 use super::world::{World, public};
 use crate::{
-    kernel::recovery::{KnownEpochs, answers::AnswerFault, machine::Recovery},
+    kernel::recovery::{KnownEpochs, answers::RecoveryAnswerFault, machine::Recovery},
     types::refusal::RecoveryRefusal,
 };
 
@@ -136,7 +136,7 @@ fn a_returning_quorum_cancels_the_recovery_and_a_sealed_member_gets_a_new_epoch(
     world.turn(4, true);
     let one = world.nodes.get_mut(&2).unwrap();
     one.sealed = None;
-    world.memory.statements.clear();
+    world.memory.seal_statements.clear();
     world.restart(77);
     assert!(world.until(120, |world| world.in_force > Epoch(0)));
     assert!(
@@ -195,7 +195,13 @@ fn an_outdated_copy_of_the_store_is_refused_and_opens_no_recovery() {
     };
     let refused = world.recover(&word);
     assert!(
-        matches!(refused, Err(RecoveryRefusal::TooFewAnswer { have: 2, .. })),
+        matches!(
+            refused,
+            Err(RecoveryRefusal::TooFewAnswer {
+                answering_validators: 2,
+                ..
+            })
+        ),
         "{refused:?}"
     );
 }
@@ -258,8 +264,11 @@ fn the_block_of_the_latest_lock_is_adopted() {
     assert!(world.until(120, |world| world.in_force > Epoch(0)));
     let record = &world.records[&Epoch(1)].record;
     let handover = record.handover.as_ref().unwrap();
-    assert_eq!((record.base_height, handover.base), (Height(1), late));
-    assert!(handover.adopted);
+    assert_eq!(
+        (record.base_height, handover.base_block_hash),
+        (Height(1), late)
+    );
+    assert!(handover.is_base_adopted);
 }
 
 #[test]
@@ -325,7 +334,7 @@ fn a_lease_shows_which_store_is_the_newest() {
 fn an_unknown_ballot_in_the_lease_is_shown_while_a_quorum_lives() {
     let unknown = Some(Ballot {
         start: RegistryStart {
-            counter: 9,
+            start_number: 9,
             id: StartId([9; 16]),
         },
         attempt: 0,
@@ -429,8 +438,8 @@ fn a_ballot_discovered_after_a_takeover_is_shown_and_needs_another_takeover() {
     world.turn(3, true);
     world.tick();
     // The first registry is started again, unseen, and answered.
-    let mut other = world.memory.starts[0];
-    (other.counter, other.id.0) = (3, [255; 16]);
+    let mut other = world.memory.registry_starts[0];
+    (other.start_number, other.id.0) = (3, [255; 16]);
     world.promise(1, other);
     assert_eq!(world.recover(&word), Ok(()));
     world.until(10, |world| world.in_force > Epoch(0));
@@ -480,7 +489,10 @@ fn accepted_data_loss_keeps_a_staged_block_whose_lock_is_lost() {
     assert!(world.until(200, |world| world.in_force > Epoch(0)));
     let record = &world.records[&world.in_force].record;
     assert_eq!(
-        (&record.kind, record.handover.as_ref().unwrap().base),
+        (
+            &record.kind,
+            record.handover.as_ref().unwrap().base_block_hash
+        ),
         (&RecordKind::Forced, block)
     );
 }
@@ -494,7 +506,7 @@ fn only_the_genesis_block_needs_no_certificate() {
         ..world.epochs()
     };
     let ballot = Ballot {
-        start: world.memory.starts[0],
+        start: world.memory.registry_starts[0],
         attempt: 1,
     };
     let faults = |head: u64| {
@@ -512,6 +524,6 @@ fn only_the_genesis_block_needs_no_certificate() {
     };
     assert_eq!(faults(ORIGIN), []);
     for head in [0, ORIGIN - 1, ORIGIN + 1] {
-        assert_eq!(faults(head), [AnswerFault::HeadNotFinal], "{head}");
+        assert_eq!(faults(head), [RecoveryAnswerFault::HeadNotFinal], "{head}");
     }
 }

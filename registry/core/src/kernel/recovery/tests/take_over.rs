@@ -110,7 +110,7 @@ fn a_takeover_is_refused_until_a_quorum_of_the_planned_epoch_answers_too() {
         matches!(
             refused,
             Err(RecoveryRefusal::TooFewAnswer {
-                have: 2,
+                answering_validators: 2,
                 needed: 3,
                 ..
             })
@@ -159,7 +159,7 @@ fn an_unverifiable_staged_draft_blocks_a_takeover_until_data_loss_is_accepted() 
     let (mut world, _) = restored();
     // It succeeds a planned record that was lost with the store.
     let staged = world.nodes.get_mut(&2).unwrap().staged.as_mut().unwrap();
-    staged.draft.succeeds = Hash([3; 32]);
+    staged.draft.predecessor_hash = Hash([3; 32]);
     world.turn(7, true);
     world.tick();
     assert_eq!(world.recover(&TAKE_OVER), Ok(()));

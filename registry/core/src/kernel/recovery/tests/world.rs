@@ -7,12 +7,13 @@ use std::{
 };
 
 use axolotl_common::{
-    Authorities, ChainId, ChainRef, Epoch, EpochRecord, FaultModel, Hash, Height, KeyPair, Member,
-    NodeId, Origin, PublicKey, QuorumRule, Round, SignedRecord, ValidatorSet, VolumeId, VoteKind,
+    ChainId, ChainRef, Epoch, EpochRecord, FaultModel, GenesisAuthorities, Hash, Height, KeyPair,
+    Member, NodeId, Origin, PublicKey, QuorumRule, Round, SignedRecord, ValidatorSet, VolumeId,
+    VoteKind,
     membership::RecordKind,
     recovery::{
-        Acknowledgement, Ballot, RegistryStart, StartId, StatedLock, Statement, ValidatorSets,
-        check_acknowledgements, check_draft, with_set_added,
+        Ballot, DraftAcknowledgement, RegistryStart, SealStatement, StartId, StatedLock,
+        ValidatorSets, check_acknowledgements, check_draft, with_set_added,
     },
     registry_api::{Directive, Notice, RecoverRequest, RecoveryAnswer, SealPreview, StagedDraft},
     votes::{PolkaCertificate, Vote},
@@ -21,14 +22,15 @@ use axolotl_common::{
 use crate::{
     Now,
     kernel::recovery::{
-        ClusterView, KnownEpochs, NodeView, RecoveryStep, RecoveryWrite, machine::Recovery,
+        KnownEpochs, RecoveryClusterView, RecoveryNodeView, RecoveryStep, RecoveryWrite,
+        machine::Recovery,
     },
     types::{platform::Platform, recovery_state::DurableRecoveryState, refusal::RecoveryRefusal},
 };
 
 pub(super) const CHAIN: ChainRef = ChainRef {
     id: ChainId(7),
-    genesis: Hash([7; 32]),
+    genesis_hash: Hash([7; 32]),
 };
 
 pub(super) const TICK: Now = Now::from_millis(500);
@@ -45,10 +47,10 @@ pub(super) fn public(seed: u8) -> PublicKey {
     key(seed).public()
 }
 
-fn authorities() -> &'static Authorities {
-    static AUTHORITIES: OnceLock<Authorities> = OnceLock::new();
-    AUTHORITIES.get_or_init(|| Authorities {
-        genesis_key: Some(public(200)),
+fn authorities() -> &'static GenesisAuthorities {
+    static AUTHORITIES: OnceLock<GenesisAuthorities> = OnceLock::new();
+    AUTHORITIES.get_or_init(|| GenesisAuthorities {
+        first_authority_key: Some(public(200)),
         offline_keys: None,
     })
 }
@@ -149,10 +151,13 @@ impl World {
 
     /// A new process on the same store.
     pub(super) fn restart(&mut self, id: u8) {
-        let last = self.memory.starts.last();
-        let counter = last.map_or(0, |start| start.counter) + 1;
+        let last = self.memory.registry_starts.last();
+        let counter = last.map_or(0, |start| start.start_number) + 1;
         let id = StartId([id; 16]);
-        self.memory.starts.push(RegistryStart { counter, id });
+        self.memory.registry_starts.push(RegistryStart {
+            start_number: counter,
+            id,
+        });
         self.registry = Recovery::new(self.memory.clone(), crate::Timings::PRODUCTION);
         self.meet_all();
     }
@@ -189,7 +194,7 @@ impl World {
             chain: CHAIN,
             origin: Origin::ZERO,
             sets: &self.sets,
-            recovery_bases: &self.bases,
+            blocks_finalized_by_recovery: &self.bases,
             in_force: self.in_force,
             newest_planned: self.planned,
             pending_recovery: self.signed,
@@ -198,32 +203,32 @@ impl World {
         }
     }
 
-    pub(super) fn seen(&self) -> ClusterView<'_> {
+    pub(super) fn seen(&self) -> RecoveryClusterView<'_> {
         let governing = &self.sets[&self.in_force];
         let nodes = self.nodes.iter().map(|(seed, node)| {
             let is_member = governing.contains(&public(*seed));
-            let facts = NodeView {
+            let facts = RecoveryNodeView {
                 member: member(*seed),
                 control_stream_id: if node.up { node.stream } else { 0 },
                 has_recent_heartbeat: node.up,
                 is_expected_to_vote: node.up,
-                is_candidate: node.up && !is_member && !node.revoked,
-                is_revoked: node.revoked,
+                is_validator_candidate: node.up && !is_member && !node.revoked,
+                is_seat_approval_revoked: node.revoked,
                 is_caught_up: node.up && !is_member,
                 height: Height(9),
             };
             (public(*seed), facts)
         });
-        ClusterView {
+        RecoveryClusterView {
             epochs: self.epochs(),
             nodes: nodes.collect(),
             fault_model: self.trust,
             platform: Platform::default(),
             endorsements: crate::types::endorsements::Endorsements::default(),
-            unfit_validators: Vec::new(),
+            validators_unfit_to_vote: Vec::new(),
             frontier: None,
             exits_prove_quorum_loss: false,
-            awaits_restarts: false,
+            awaits_validator_restarts: false,
             awaits_heartbeats: false,
             expects_replacements: true,
             fence: None,
@@ -255,20 +260,20 @@ impl World {
         }
     }
 
-    pub(super) fn statement(&self, seed: u8, ballot: Ballot, sealed: Epoch) -> Statement {
-        Statement {
+    pub(super) fn statement(&self, seed: u8, ballot: Ballot, sealed: Epoch) -> SealStatement {
+        SealStatement {
             author: public(seed),
             volume: VolumeId([seed; 16]),
-            sealed: self.nodes[&seed].sealed.map_or(sealed, |s| s.max(sealed)),
+            sealed_epoch: self.nodes[&seed].sealed.map_or(sealed, |s| s.max(sealed)),
             ballot,
             head: Height(0),
             head_hash: HEAD,
             certificate: None,
             // A node that comes back receives the newest record before anything else.
-            governing: self.in_force,
+            governing_epoch: self.in_force,
             lock: self.nodes[&seed].lock.clone(),
             last_vote: None,
-            seen: Vec::new(),
+            highest_peer_votes: Vec::new(),
         }
     }
 
@@ -286,7 +291,11 @@ impl World {
             _ => None,
         };
         let node = self.nodes.get_mut(&seed).expect("it is there");
-        if let Directive::Meet { starts, take_over } = order {
+        if let Directive::Meet {
+            registry_start_history: starts,
+            take_over,
+        } = order
+        {
             if node
                 .met
                 .is_none_or(|met| *take_over || starts.contains(&met))
@@ -296,7 +305,7 @@ impl World {
                 refusal = Some(Notice::new("other_registry", "another registry"));
             }
         }
-        let fenced = node.met != self.registry.durable().starts.last().copied()
+        let fenced = node.met != self.registry.durable().registry_starts.last().copied()
             || (ballot.is_some() && ballot < node.promised);
         if fenced {
             refusal = Some(Notice::new("fenced", "fenced"));
@@ -333,8 +342,12 @@ impl World {
                         panic!("a draft that does not hold: {error}");
                     }
                     let hash = draft.hash(&CHAIN);
-                    answer.acknowledgement =
-                        Some(Acknowledgement::new(&CHAIN, *ballot, &hash, &key(seed)));
+                    answer.acknowledgement = Some(DraftAcknowledgement::new(
+                        &CHAIN,
+                        *ballot,
+                        &hash,
+                        &key(seed),
+                    ));
                     let node = self.nodes.get_mut(&seed).expect("it is there");
                     node.staged = Some(StagedDraft {
                         ballot: *ballot,
@@ -346,15 +359,15 @@ impl World {
         }
         let node = &self.nodes[&seed];
         answer.newest_registry_start = node.met;
-        answer.promised = node.promised;
-        answer.sealed = node.sealed;
+        answer.promised_ballot = node.promised;
+        answer.sealed_epoch = node.sealed;
         answer.staged = node.staged.clone();
-        answer.locked = node.locked.clone();
+        answer.record_in_locked_block = node.locked.clone();
         let epochs = KnownEpochs {
             chain: CHAIN,
             origin: Origin::ZERO,
             sets: &self.sets,
-            recovery_bases: &self.bases,
+            blocks_finalized_by_recovery: &self.bases,
             in_force: self.in_force,
             newest_planned: self.planned,
             pending_recovery: self.signed,
@@ -383,7 +396,9 @@ impl World {
             RecoveryWrite::Ballots(ledger) => self.memory.ballot_state = ledger.clone(),
             RecoveryWrite::Statement(signed) => {
                 let author = signed.statement.author;
-                self.memory.statements.insert(author, (**signed).clone());
+                self.memory
+                    .seal_statements
+                    .insert(author, (**signed).clone());
             }
             RecoveryWrite::SignRecord {
                 ballot,
@@ -399,12 +414,12 @@ impl World {
                 };
                 let epochs = self.epochs();
                 let old = epochs
-                    .set_of_record(signed.record.succeeds)
+                    .set_of_record(signed.record.predecessor_hash)
                     .expect("it is stored");
                 check_acknowledgements(&CHAIN, &signed, old).expect("enough staged it");
                 let number = signed.record.number;
                 assert!(!self.records.contains_key(&number), "{number} twice");
-                let base = signed.record.handover.as_ref().map(|h| h.base);
+                let base = signed.record.handover.as_ref().map(|h| h.base_block_hash);
                 self.bases
                     .extend(base.map(|base| (signed.record.base_height, base)));
                 self.sets.insert(
@@ -433,7 +448,7 @@ impl World {
 
     fn is_forced(&self) -> bool {
         let intent = self.memory.ballot_state.intent;
-        intent.is_some_and(|intent| intent.forced)
+        intent.is_some_and(|intent| intent.accepts_block_loss)
     }
 
     /// The registry looks once, and every node carries out its directives.
@@ -497,10 +512,13 @@ impl World {
         let fresh = StartId([99; 16]);
         let granted = self.registry.grant(&self.seen(), request, fresh)?;
         self.memory.ballot_state = granted.ballots.clone();
-        if !granted.new_starts.is_empty() {
-            self.memory.starts.extend(&granted.new_starts);
-            self.memory.starts.sort_unstable();
-            self.registry.take_over_as(self.memory.starts.clone());
+        if !granted.new_registry_starts.is_empty() {
+            self.memory
+                .registry_starts
+                .extend(&granted.new_registry_starts);
+            self.memory.registry_starts.sort_unstable();
+            self.registry
+                .take_over_as(self.memory.registry_starts.clone());
         }
         self.registry
             .apply(&RecoveryWrite::Ballots(granted.ballots));
@@ -530,8 +548,8 @@ impl World {
         };
         let node = self.nodes.get_mut(&seed).expect("it is there");
         node.lock = Some(StatedLock {
-            proof,
-            carries: None,
+            proof_of_lock: proof,
+            carried_record_epoch: None,
         });
     }
 
@@ -540,14 +558,14 @@ impl World {
         let record = EpochRecord {
             number: Epoch(1),
             kind: RecordKind::Planned,
-            succeeds: self.set().record_hash(),
+            predecessor_hash: self.set().record_hash(),
             ..EpochRecord::genesis(&CHAIN, members.iter().copied().map(member).collect())
         };
         let signed = record.sign(&CHAIN, &key(200));
         self.carried = Some(validators(&signed));
         self.lock(seed, 0, Hash([5; 32]));
         let node = self.nodes.get_mut(&seed).unwrap();
-        node.lock.as_mut().unwrap().carries = Some(Epoch(1));
+        node.lock.as_mut().unwrap().carried_record_epoch = Some(Epoch(1));
         node.locked = Some(Box::new(signed));
     }
 
@@ -555,7 +573,7 @@ impl World {
     fn succeeded(&self, seed: u8, draft: &EpochRecord) -> Option<ValidatorSet> {
         let claimed = self.nodes[&seed].locked.as_deref().map(validators);
         let mut sets = self.sets.values().chain(&self.carried).chain(&claimed);
-        sets.find(|set| set.record_hash() == draft.succeeds)
+        sets.find(|set| set.record_hash() == draft.predecessor_hash)
             .cloned()
     }
 

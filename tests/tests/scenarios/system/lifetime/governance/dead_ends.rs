@@ -3,7 +3,7 @@
 use alloy_primitives::{Address, B256};
 use anyhow::{Context, ensure};
 use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
-use axolotl_common::registry_api::{NodeSelfStatus, PastChange, ProposalState::*};
+use axolotl_common::registry_api::{GovernanceProposalState::*, NodeSelfStatus, PastEpochChange};
 use serde_json::json;
 
 use super::{
@@ -61,7 +61,7 @@ async fn a_proposal_survives_ordinary_days() -> anyhow::Result<()> {
         says(
             &site,
             &format!("{REMOTE} owner changes"),
-            &[&first.record.to_string(), "org1, org2"],
+            &[&first.record_hash.to_string(), "org1, org2"],
         )
         .await
     })
@@ -100,7 +100,7 @@ async fn a_proposal_survives_ordinary_days() -> anyhow::Result<()> {
     )
     .await?;
     revoke_retired(&site).await?;
-    let record = reaches(&site, IssuedAgain, 0).await?.record;
+    let record = reaches(&site, IssuedAgain, 0).await?.record_hash;
 
     site.alerted(&["approve_again"]).await?;
 
@@ -129,7 +129,7 @@ async fn a_proposal_survives_ordinary_days() -> anyhow::Result<()> {
     let registry = site.registry();
     site.units[registry].kill().await?;
     eventually("the history", async || {
-        let past: Vec<PastChange> = serde_json::from_str(
+        let past: Vec<PastEpochChange> = serde_json::from_str(
             &site
                 .shell
                 .run(&format!("{REMOTE} owner history --json"))
@@ -166,7 +166,7 @@ async fn a_withdrawal_holds_and_a_mistyped_administrator_is_replaced() -> anyhow
     .await?;
     site.operate("owners remove org4").await?;
     approve(&site, [1, 2]).await?;
-    let record = reaches(&site, Proposed, 2).await?.record;
+    let record = reaches(&site, Proposed, 2).await?.record_hash;
 
     let third = format!(
         "{REMOTE} owner changes --json >late.json && axolotl owner approve {record} --file late.json --key org3.key"
@@ -292,8 +292,10 @@ async fn leaving_ends_access() -> anyhow::Result<()> {
         )
         .await?;
     site.operate("nodes approve node6").await?;
-    site.until("the spare to return", |status| status.spares.ready == 1)
-        .await?;
+    site.until("the spare to return", |status| {
+        status.spares.ready_count == 1
+    })
+    .await?;
     site.shell.has_passed = true;
     Ok(())
 }

@@ -105,7 +105,7 @@ async fn a_halt_shows_while_no_registry_is_active() -> anyhow::Result<()> {
             listed
                 .incidents
                 .iter()
-                .flat_map(|one| &one.timeline)
+                .flat_map(|one| &one.steps)
                 .any(|step| step.stage == IncidentStage::Halted),
             "{listed:?}"
         );

@@ -134,10 +134,19 @@ pub(super) async fn start_all(world: &mut World, backfill: &str) -> anyhow::Resu
 /// Waits until the registry reports something of a node; returns whether it did.
 async fn reports(host: &Host, label: &str, holds: impl Fn(&NodeStatus) -> bool) -> bool {
     let reported = wait::until(label, JOIN_TIMEOUT, async || {
-        let StatusResponse { nodes, plan, .. } = host.shell.status().await?;
+        let StatusResponse {
+            nodes,
+            planned_work: plan,
+            ..
+        } = host.shell.status().await?;
         let node = nodes.values().find(|node| node.id.as_str() == label);
         let node = node.context("it is not registered")?;
-        ensure!(holds(node), "{:?}, {:?}, {plan:?}", node.role, node.detail);
+        ensure!(
+            holds(node),
+            "{:?}, {:?}, {plan:?}",
+            node.role,
+            node.state_explanation
+        );
         Ok(())
     });
 

@@ -1,6 +1,6 @@
 //! Decides whether a new timeline gives up only what an operator has agreed to lose.
 
-use axolotl_common::{BlockRanges, Height, Timeline, Timelines};
+use axolotl_common::{BlockRanges, Height, Timeline, TimelineAncestry};
 
 use super::{
     inventory::{self, Holder, copies},
@@ -61,14 +61,14 @@ impl Consent {
         }
     }
 
-    fn holds(&self, block: Height, line: &Timelines, ledger: &Ledger) -> bool {
+    fn holds(&self, block: Height, line: &TimelineAncestry, ledger: &Ledger) -> bool {
         copies(&self.sources, line, ledger)
             .held_blocks()
             .contains(block)
     }
 
     /// Returns the lowest block that the sources can bring back to the chain on `line`.
-    fn floor(&self, line: &Timelines, ledger: &Ledger) -> Height {
+    fn floor(&self, line: &TimelineAncestry, ledger: &Ledger) -> Height {
         let (_, base) = newest_base(line);
         let mut copies = copies(&self.sources, line, ledger);
 
@@ -79,13 +79,13 @@ impl Consent {
 }
 
 /// Returns the last block before the newest timeline of a line, with the timeline of that block.
-fn newest_base(line: &Timelines) -> (Timeline, Height) {
-    let height = Height(line.current().first.0.saturating_sub(1));
+fn newest_base(line: &TimelineAncestry) -> (Timeline, Height) {
+    let height = Height(line.current().first_height.0.saturating_sub(1));
     (line.at(height), height)
 }
 
 /// Checks the change of the site to another line, and then expects that line of it.
-pub(super) fn accept_line(world: &mut World, line: Timelines) -> anyhow::Result<()> {
+pub(super) fn accept_line(world: &mut World, line: TimelineAncestry) -> anyhow::Result<()> {
     let site = &mut world.site;
     let ledger = &world.ledger;
     let base = newest_base(&line);

@@ -7,7 +7,9 @@ use std::{
 };
 
 use axolotl_chain::stored::{StoppedNodeBlocks, StoredHistory};
-use axolotl_common::{BlockRanges, Copies, Hash, Height, Origin, Timelines, copies::shared_blocks};
+use axolotl_common::{
+    BlockCopies, BlockRanges, Hash, Height, Origin, TimelineAncestry, copies::shared_blocks,
+};
 
 use super::{
     host::{Host, OFFSITE},
@@ -20,7 +22,7 @@ use super::{
 enum Contents {
     /// The hash of each block that can be read.
     Disk(BTreeMap<Height, Hash>),
-    Backup(Timelines, BlockRanges),
+    Backup(TimelineAncestry, BlockRanges),
     /// An object of the archive, with the name of its timeline.
     Object(String, BlockRanges),
 }
@@ -37,7 +39,7 @@ pub(super) struct Holder {
 
 impl Holder {
     /// Returns the blocks that it has of the chain on `line`. In doubt, a block does not count.
-    pub(super) fn blocks_on(&self, line: &Timelines, ledger: &Ledger) -> BlockRanges {
+    pub(super) fn blocks_on(&self, line: &TimelineAncestry, ledger: &Ledger) -> BlockRanges {
         match &self.contents {
             Contents::Disk(hashes) => {
                 let mut downwards = hashes.iter().rev();
@@ -70,9 +72,9 @@ impl Holder {
 /// Returns which of these holders have which blocks of the chain on `line`.
 pub(super) fn copies<'a>(
     holders: impl IntoIterator<Item = &'a Holder>,
-    line: &Timelines,
+    line: &TimelineAncestry,
     ledger: &Ledger,
-) -> Copies<&'a str> {
+) -> BlockCopies<&'a str> {
     let holders = holders.into_iter();
     holders
         .map(|holder| (holder.path.as_str(), holder.blocks_on(line, ledger)))

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::ensure;
 use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::{
-    BlockRanges, ChainId, ChainRef, Epoch, Hash, Height, Timelines, registry_api::PastChange,
+    BlockRanges, ChainId, ChainRef, Epoch, Hash, Height, TimelineAncestry,
+    registry_api::PastEpochChange,
 };
 use axolotl_tests::Acknowledged;
 use serde::Deserialize;
@@ -17,8 +18,8 @@ const BATCH: usize = 200;
 /// A block's place: the record that began its timeline, and its height.
 type BlockId = (Hash, Height);
 
-fn block_id(line: &Timelines, height: Height) -> BlockId {
-    (line.at(height).record, height)
+fn block_id(line: &TimelineAncestry, height: Height) -> BlockId {
+    (line.at(height).first_record_hash, height)
 }
 
 #[derive(Default)]
@@ -28,17 +29,17 @@ pub(super) struct Ledger {
     /// The blocks that were asked for, whether or not they were served.
     requested: BTreeSet<BlockId>,
     /// Every sequence of timelines on which a site has run.
-    lines: Vec<Timelines>,
+    lines: Vec<TimelineAncestry>,
 }
 
 impl Ledger {
-    pub(super) fn add_receipt(&mut self, line: &Timelines, receipt: Acknowledged) {
+    pub(super) fn add_receipt(&mut self, line: &TimelineAncestry, receipt: Acknowledged) {
         let id = block_id(line, Height(receipt.block_number));
         self.receipts.push((id, receipt));
     }
 
     /// Returns the receipts that belong to the chain on `line`.
-    pub(super) fn receipts_on(&self, line: &Timelines) -> Vec<Acknowledged> {
+    pub(super) fn receipts_on(&self, line: &TimelineAncestry) -> Vec<Acknowledged> {
         let receipts = self.receipts.iter();
         receipts
             .filter(|(id, _)| *id == block_id(line, id.1))
@@ -47,17 +48,17 @@ impl Ledger {
     }
 
     /// Returns the heights of [`Self::receipts_on`].
-    pub(super) fn blocks_with_receipts(&self, line: &Timelines) -> BlockRanges {
+    pub(super) fn blocks_with_receipts(&self, line: &TimelineAncestry) -> BlockRanges {
         heights_of(&self.receipts_on(line))
     }
 
-    pub(super) fn hash_on(&self, line: &Timelines, height: Height) -> Option<Hash> {
+    pub(super) fn hash_on(&self, line: &TimelineAncestry, height: Height) -> Option<Hash> {
         self.hashes.get(&block_id(line, height)).copied()
     }
 
-    pub(super) fn add_line(&mut self, line: &Timelines) {
+    pub(super) fn add_line(&mut self, line: &TimelineAncestry) {
         for length in 0..=line.0.len() {
-            let ancestor = Timelines(line.0[..length].to_vec());
+            let ancestor = TimelineAncestry(line.0[..length].to_vec());
             if !self.lines.contains(&ancestor) {
                 self.lines.push(ancestor);
             }
@@ -65,7 +66,7 @@ impl Ledger {
     }
 
     /// Returns the line that ends with a timeline, which is given as in the names of an archive.
-    pub(super) fn line_named(&self, name: &str) -> Option<&Timelines> {
+    pub(super) fn line_named(&self, name: &str) -> Option<&TimelineAncestry> {
         self.lines.iter().find(|line| timeline_name(line) == name)
     }
 
@@ -73,7 +74,7 @@ impl Ledger {
     pub(super) async fn fetch_hashes(
         &self,
         gateway: &JsonRpc,
-        line: &Timelines,
+        line: &TimelineAncestry,
         head: Height,
     ) -> anyhow::Result<Vec<(Height, Option<Hash>)>> {
         let mut heights = Vec::from_iter((1..=head.0).map(Height));
@@ -96,7 +97,11 @@ impl Ledger {
     }
 
     /// Takes the result of [`Self::fetch_hashes`], once the line is known not to have changed.
-    pub(super) fn add_hashes(&mut self, line: &Timelines, hashes: Vec<(Height, Option<Hash>)>) {
+    pub(super) fn add_hashes(
+        &mut self,
+        line: &TimelineAncestry,
+        hashes: Vec<(Height, Option<Hash>)>,
+    ) {
         for (height, hash) in hashes {
             let id = block_id(line, height);
             self.requested.insert(id);
@@ -111,18 +116,18 @@ pub(super) fn heights_of(receipts: &[Acknowledged]) -> BlockRanges {
 }
 
 /// Returns the name that the newest timeline of a line has in an archive.
-pub(super) fn timeline_name(line: &Timelines) -> String {
+pub(super) fn timeline_name(line: &TimelineAncestry) -> String {
     let timeline = line.current();
     format!(
         "{:08}-{}",
         timeline.epoch.0,
-        hex::encode(&timeline.record.0[..8])
+        hex::encode(&timeline.first_record_hash.0[..8])
     )
 }
 
 /// What the epoch records of a chain say about its past.
 pub(super) struct Lineage {
-    pub(super) line: Timelines,
+    pub(super) line: TimelineAncestry,
     /// The blocks above which it was restarted or recovered. No node may serve them yet.
     pub(super) bases: Vec<(Height, Hash)>,
 }
@@ -144,15 +149,15 @@ impl NodeHead {
 
     /// Reads the timelines of the chain from its epoch records. A run has fewer than a page of them.
     pub(super) async fn lineage(&self, node: &JsonRpc) -> anyhow::Result<Lineage> {
-        let changes: Vec<PastChange> = node.get("axolotl_getEpochRecords", json!([0])).await?;
+        let changes: Vec<PastEpochChange> = node.get("axolotl_getEpochRecords", json!([0])).await?;
         let newest = changes.last().map_or(Epoch(0), |change| change.epoch);
         ensure!(newest == self.epoch, "the epoch is changing");
 
         let chain = ChainRef {
             id: ChainId(self.chain_id),
-            genesis: self.genesis_hash,
+            genesis_hash: self.genesis_hash,
         };
-        let mut line = Timelines::default();
+        let mut line = TimelineAncestry::default();
         let mut bases = Vec::new();
         for record in changes.iter().map(|change| &change.signed.record) {
             line.note_record(&chain, record);
@@ -160,7 +165,7 @@ impl NodeHead {
                 record
                     .handover
                     .as_ref()
-                    .map(|handover| (record.base_height, handover.base)),
+                    .map(|handover| (record.base_height, handover.base_block_hash)),
             );
         }
         Ok(Lineage { line, bases })

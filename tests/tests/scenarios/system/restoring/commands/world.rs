@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs, time::Instant};
 
-use axolotl_common::{Height, Timeline, Timelines};
+use axolotl_common::{Height, Timeline, TimelineAncestry};
 use tempfile::TempDir;
 
 use super::{
@@ -19,7 +19,7 @@ pub(super) const DISKS: &str = "offsite/disks";
 pub(super) struct Site {
     pub(super) host: Host,
     /// The timelines on which it was last seen to run.
-    pub(super) line: Timelines,
+    pub(super) line: TimelineAncestry,
     /// Below this block, the sources of its last restore had nothing that could return.
     pub(super) floor: Height,
     /// The restores whose outcome has not been seen yet.
@@ -37,7 +37,7 @@ impl Site {
     fn new(host: Host) -> Self {
         Self {
             host,
-            line: Timelines::default(),
+            line: TimelineAncestry::default(),
             floor: Height(0),
             consents: Vec::new(),
             newest_base: None,
@@ -57,7 +57,7 @@ impl Site {
 /// A single backup that the run has taken.
 pub(super) struct SingleBackup {
     pub(super) path: String,
-    pub(super) line: Timelines,
+    pub(super) line: TimelineAncestry,
     pub(super) oldest_block: Height,
     pub(super) height: Height,
     pub(super) is_damaged: bool,
