@@ -25,8 +25,8 @@ use std::{
 use axolotl_tests::binaries::repository;
 
 use crate::source::{
-    Source, belongs, dependencies, dependencies_in, files, git, lines_of_product, modules_named,
-    names, relative, sources, texts, uses,
+    Source, belongs, defined_type, dependencies, dependencies_in, files, git, lines_of_product,
+    modules_named, names, relative, sources, texts, uses,
 };
 
 /// A crate (or module of std), and the only places that may use it.
@@ -528,7 +528,7 @@ fn the_listed_pure_modules_and_deciding_types_exist() {
     let product: Vec<_> = sources().into_iter().filter(reasons::is_product).collect();
     let is_defined = |name: &str| {
         let mut lines = product.iter().flat_map(|source| &source.code);
-        lines.any(|code| (names(code, "struct") || names(code, "enum")) && names(code, name))
+        lines.any(|code| defined_type(code) == Some(name))
     };
     let is_module = |path: &str| {
         let path = repository().join(path);
@@ -552,9 +552,7 @@ fn the_simulator_decides_nothing() {
             continue;
         }
         for (line, code) in (1..).zip(&source.code) {
-            let mut words = code.split(|c: char| !c.is_alphanumeric() && c != '_');
-            let defines = words.any(|word| ["struct", "enum", "trait", "type"].contains(&word));
-            if defines && words.next().is_some_and(|name| DECIDERS.contains(&name)) {
+            if defined_type(code).is_some_and(|name| DECIDERS.contains(&name)) {
                 faults.push(format!("{}:{line}: {}", source.path, code.trim()));
             }
         }

@@ -155,6 +155,13 @@ pub(crate) fn names(code: &str, word: &str) -> bool {
     })
 }
 
+/// The name of the type or trait that a line of `code` defines, if it defines one.
+pub(crate) fn defined_type(code: &str) -> Option<&str> {
+    let mut words = code.split(|c: char| !c.is_alphanumeric() && c != '_');
+    words.find(|word| ["struct", "enum", "trait", "type"].contains(word))?;
+    words.next()
+}
+
 /// The modules that `crate::…` names, with their lines, those in groups (`crate::{a, b::{c}}`)
 /// included.
 pub(crate) fn modules_named(code: &[String]) -> Vec<(usize, String)> {
