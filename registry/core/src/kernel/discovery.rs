@@ -50,7 +50,8 @@ fn is_awaited(state: &KernelState, node: &Node) -> bool {
         return candidates::stage(node, Some(NodeState::Healthy)) != CandidateStage::Ready;
     }
 
-    // Any other node may be needed for a seat, unless it is an observer or surplus.
+    // Any other node may be needed for a seat, unless it is an observer or the registry already has
+    // enough other candidates.
     !record.observer && !state.fleet.surplus().contains_key(&record.label)
 }
 
@@ -84,7 +85,7 @@ pub(crate) fn health(
     let verdict = state.liveness_verdicts(now).remove(label)?;
     let key = &node.record.public_key;
 
-    // The node's position is used only in the answer to its own heartbeat.
+    // Use the node's head only in the answer to its own heartbeat, not in a health query.
     let head = match &node.volatile.last_heartbeat {
         Some((_, beat)) if counted => Some(Frontier::new(beat.epoch, beat.height)),
         _ => None,
@@ -98,7 +99,8 @@ pub(crate) fn health(
             && (is_behind || state.certificates.contradiction(key).is_some())
     });
 
-    // Only a trusted node is asked for certificates, and learns which nodes are joining.
+    // Only a trusted node (one that has a seat or may get one) is asked for certificates, and
+    // learns which nodes are joining.
     let (wanted_ends, joining) = match head {
         Some(head) if state.is_trusted(&node.record) => (
             state.certificates.ends_to_request_from(key, head.epoch),

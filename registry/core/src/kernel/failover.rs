@@ -77,7 +77,8 @@ impl ReplicaLeadershipPeriod {
         vec![
             EtcdWriteGuard::LeaderKeyCreatedAt(self.leader_key_revision),
             EtcdWriteGuard::LeaderLease(self.lease_id),
-            // A restored snapshot may contain this term's leader key, and pass the other guards.
+            // If etcd was restored from a snapshot, it may still have this replica's leader key and
+            // lease. Only the revision of the last write then reveals the rollback.
             EtcdWriteGuard::LastWriteAt(self.last_write_revision),
         ]
     }
@@ -169,8 +170,9 @@ impl StoreWitness {
             } else if read_gap <= MAX_READ_GAP || mutant!(MissedWritesTrusted) {
                 self.saw_live_write || new_revisions > 0
             } else {
-                // After a long gap, a higher revision proves nothing. A snapshot that was taken
-                // while this replica was not watching would also be ahead of it.
+                // After a long gap between reads, a higher revision does not prove that the store
+                // is live: it may be a restored snapshot that was taken during the gap. So keep the
+                // earlier finding only if this replica has missed almost no write.
                 self.saw_live_write && new_revisions <= MAX_MISSED_REVISIONS
             };
         }

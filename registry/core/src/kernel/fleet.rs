@@ -329,7 +329,8 @@ impl Fleet {
 
     /// Records a node's health, so that its back-off is reset once it has been healthy for a while.
     pub(crate) fn note_health(&mut self, record: &NodeRecord, is_healthy: bool, now: Now) {
-        // The instance of a superseded node now runs another key.
+        // Ignore a node whose key was replaced: its instance now runs the new key, so the old key's
+        // health says nothing about that instance.
         if record.superseded_by.is_some() {
             return;
         }
@@ -554,8 +555,9 @@ impl Fleet {
         with_instance: &BTreeSet<NodeId>,
         with_data: &BTreeSet<NodeId>,
     ) {
-        // Check the origin, and not just whether the node is managed. A running node of a lost
-        // store becomes managed too, as if another tool had created it.
+        // Data is orphaned if this store did not create its node. Being managed does not prove that
+        // it did: the registry also manages running nodes that a lost store created, but records
+        // them with an external origin.
         let is_created_by_this_store = |label: &NodeId| {
             self.managed
                 .get(label)

@@ -33,14 +33,16 @@ pub(crate) fn highest(state: &KernelState) -> Option<Frontier> {
     Some(Frontier::from(state.highest_certificate()?).with_timeline(chain.timeline()))
 }
 
-/// Returns the proofs of the frontier for a node whose next block is governed by `epoch`. The
-/// [highest certificate](KernelState::highest_certificate) is sent separately.
+/// Returns proofs of how far the chain has come, so that an outdated validator does not vote.
+/// `epoch` governs the node's next block. The [highest
+/// certificate](KernelState::highest_certificate) is sent separately.
 pub fn proofs_for(state: &KernelState, key: &PublicKey, epoch: Epoch) -> FrontierProofs {
     let mut proofs = FrontierProofs::default();
     let Some(chain) = state.membership.chain() else {
         return proofs;
     };
 
+    // A backup archive may be ahead of this store, so pass on the archive's certificates too.
     let archived_certificates = state
         .backup_archive_reports
         .unverified_certificates(chain, key);
@@ -108,8 +110,8 @@ pub(crate) fn unreached_archive(state: &KernelState) -> Option<&ArchiveEnd> {
     let chain = state.membership.chain()?;
     let archive = state.backup_archive_reports.ahead_of(chain)?;
 
-    // It is not enough that the store is behind the archive. A store from an older backup is behind
-    // too, although its nodes are up to date, and it then catches up from the validators.
+    // The nodes must be behind the archive too, not just the store. A store that was restored from
+    // an older backup lags even if its nodes are up to date, and it catches up from them.
     let are_all_nodes_behind = last_heartbeats(state)
         .filter(|(node, _)| {
             state.is_trusted(&node.record) || archive.validators.contains(&node.record.public_key)
@@ -188,8 +190,9 @@ pub(crate) fn is_quarantined(state: &KernelState, node: &Node) -> bool {
         return false;
     };
 
-    // An unfit node in an ended epoch is excluded whatever its reason. Before it was exposed, it
-    // may have signed other blocks at heights for which the registry has nothing to compare.
+    // A node that is unfit to vote may have other blocks if it reports a conflict or an old copy of
+    // its disk. If it is still in an ended epoch, any reason counts: it may have signed blocks in
+    // that epoch, at heights where the registry has no certificate to compare them with.
     let may_have_other_blocks = heartbeat.unfit_reason.as_ref().is_some_and(|reason| {
         heartbeat.epoch < chain.validators.epoch()
             || [UNFIT_CONFLICT, UNFIT_OLD_COPY].contains(&reason.code.as_str())

@@ -76,7 +76,8 @@ impl Membership {
             None => None,
         };
 
-        // An operator's request overrides the setting, but only until the setting is changed.
+        // The number of validators that an operator has requested overrides the configured number,
+        // but only until the configured number is changed.
         let target_validators = match stored.validator_target {
             Some(request)
                 if request.configured_validators_at_request == rules.default_target_validators =>
@@ -274,8 +275,8 @@ impl Membership {
         out.persist(StoreWrite::Signature(Box::new(signed.clone())));
         chain.add(signed.clone());
 
-        // Only a planned record can be signed too late. The record of a recovery must take force
-        // whenever it is signed, because its members have staged it.
+        // Drop a planned record whose signature took too long. The record of a recovery must take
+        // force however late it is signed, because its members have already stored its draft.
         let signing_time = out
             .input_time
             .now

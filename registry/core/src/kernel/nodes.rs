@@ -173,7 +173,8 @@ impl RegisteredNodes {
             return;
         };
 
-        // The reports and the request counter of the previous incarnation no longer apply.
+        // The node has restarted, so the reports and the request counter of its previous process no
+        // longer apply.
         if node.record.incarnation != record.incarnation {
             node.volatile.last_heartbeat = None;
             node.volatile.caught_up_since = None;
@@ -184,8 +185,8 @@ impl RegisteredNodes {
             .highest_request_counter
             .max(record.last_registration_counter);
 
-        // A stop directive that was queued after a drained node had exited would stop the node's
-        // next process.
+        // The node is not being taken out of service (any more), so drop any queued stop directive.
+        // It was meant for a process that has exited, and would stop the new one.
         if record.leaving.is_none() {
             node.volatile
                 .queued_directives
@@ -357,8 +358,8 @@ impl RegisteredNodes {
         volatile.last_reported_head = heartbeat.height;
         volatile.caught_up_since = is_caught_up.then(|| volatile.caught_up_since.unwrap_or(at.now));
 
-        // If this is the first heartbeat of a process, any recorded hang was that of an earlier
-        // process.
+        // A continuing hang keeps its start time. At the first heartbeat of a process, though, any
+        // recorded time belongs to an earlier process and is discarded.
         let is_hung = heartbeat
             .unfit_reason
             .as_ref()

@@ -228,7 +228,8 @@ fn should_start(view: PlanContext<'_>, instance: &ObservedInstance) -> bool {
     } else {
         AutomaticOperation::Create
     };
-    // Before the genesis no node has a seat, so the lack of one is no reason to give a node up.
+    // Before the genesis no node has a seat, so a crash-looping node is not given up for lacking a
+    // seat.
     let is_abandoned = view.observed.genesis_formation.is_none() && is_given_up(instance);
     let has_failed_planned_restart = view.planned_restart.is_some_and(|restart| {
         restart.has_failed_since_restart && *restart.instance == instance.label
@@ -355,7 +356,8 @@ fn reconcile_validators(view: PlanContext<'_>, plan: &mut Plan) {
         return;
     }
 
-    // A recovery inhibits changes of the set, but still needs replacements (rule 9).
+    // During a recovery the planner may not change the set, but it must go on to add the nodes that
+    // the recovery needs as replacements (rule 9).
     let may_change_validators = view.check_permit(AutomaticOperation::ChangeValidators, plan);
     if !may_change_validators && observed.recovery.is_none() {
         return;
@@ -366,6 +368,8 @@ fn reconcile_validators(view: PlanContext<'_>, plan: &mut Plan) {
         // The number of validators is never raised while one of them is failed (rule 4).
         newcomers_needed = newcomers_needed.min(outgoing.len());
     }
+    // A recovery may finalise a locked block that changes the validator set. The seats of that set
+    // need nodes too.
     newcomers_needed = newcomers_needed.max(vacancies::unfilled_locked_seats(observed));
 
     // On a chain with owners, the owners provide the replacements (rule 19).
@@ -524,8 +528,8 @@ fn spawn_missing_candidates(
         });
     }
 
-    // The existing candidates fill the most urgent vacancies, and each new node is for the next
-    // one. The outgoing seats come first, in their order.
+    // Vacancies are numbered by urgency, starting with the outgoing seats. The existing candidates
+    // take the first ones, so each new node gets the reason of the next vacancy.
     let nodes_to_spawn = missing.min(room);
     for vacancy in existing_candidates..existing_candidates + nodes_to_spawn {
         let why = if let Some(seat) = outgoing.get(vacancy) {
@@ -582,7 +586,8 @@ fn plan_set_change(view: PlanContext<'_>, outgoing: &[&Seat], plan: &mut Plan) {
         remove_surplus_validator(observed, wanted, plan);
     }
 
-    // The follow-up of a proposal waits until no change of the validators is planned (rule 15).
+    // Repeat or withdraw a governance proposal only if no change of the validators is planned (rule
+    // 15).
     if let Some(follow_up) = &observed.proposal_follow_up
         && !plan.proposes_record()
     {
@@ -850,7 +855,7 @@ fn decide_removal(
     let observed = view.observed;
     let desired_state = view.desired.state_of(&instance.label);
 
-    // A removal that was already decided is carried out even in a cordoned zone.
+    // A removal that was already decided is carried out even in a zone under maintenance.
     if let DesiredNodeState::Removed(why) = desired_state {
         return Some(why);
     }
@@ -950,7 +955,8 @@ pub fn surplus_candidates(desired: &DesiredCluster, observed: &ObservedCluster) 
     let newcomers_needed = vacancies::newcomers_needed(desired, observed, seats_at_risk)
         .max(vacancies::unfilled_locked_seats(observed));
 
-    // A candidate that an owner has endorsed is kept for that owner's seats, and is never surplus.
+    // A candidate that an owner has endorsed (allowed to take one of the owner's seats) is kept for
+    // those seats, and is never surplus.
     let is_endorsed = |candidate: &Candidate| {
         observed
             .owners

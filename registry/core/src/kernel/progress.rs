@@ -118,7 +118,8 @@ impl ChainProgress {
             return;
         }
 
-        // Other validators report the same halt, and it must be logged only once.
+        // Other validators will report the same halt. Mark every halt up to the first head that
+        // this process saw as logged, so that none is logged twice.
         self.halts_logged_below = self.first_reported_head.map(Height::next);
         out.event(&ClusterEvent::BlocksStopped {
             epoch: self.epoch,

@@ -349,8 +349,8 @@ impl KernelState {
             return true;
         }
 
-        // On a chain with owners, a former seat does not entitle a node to another one: the seat's
-        // owner may have left, or may have revoked the node.
+        // Without owners, any node that ever had a seat is approved. With owners, a former seat is
+        // not enough: the seat's owner may have left, or may have revoked the node.
         if self.membership.ownership().is_some() {
             self.membership.has_or_gets_seat(key)
         } else {
@@ -405,8 +405,9 @@ impl KernelState {
             return managed.runtime_fact();
         }
 
-        // No runtime reports the exit of a node that was started by hand. But a drained node is
-        // ordered to stop, so its silence is not a failure.
+        // No runtime reports the exit of a node that was started by hand. But a node that the
+        // operator has drained (taken out of service) is ordered to stop, so its silence is not a
+        // failure.
         let is_drained =
             record.leaving.is_some() && !self.membership.has_or_gets_seat(&record.public_key);
         if is_drained {
@@ -436,8 +437,8 @@ impl KernelState {
 
         let is_removed = record.leaving == Some(DepartureKind::Delete);
         match self.fleet.managed_of(record) {
-            // A node that the registry created stays visible until its removal is complete. Its
-            // record is deleted then.
+            // A node that the registry created stays visible until its removal is complete, which
+            // deletes its record. So only a node that another tool created needs hiding here.
             Some(managed) => is_removed && managed.record.origin == InstanceOrigin::External,
             None => {
                 is_removed
@@ -462,7 +463,7 @@ impl KernelState {
             return true;
         }
 
-        // Disks on different machines can have the same ID, so compare the failure domain too.
+        // Disks on different machines can have the same ID, so compare the zone or host too.
         let disk_of =
             |node: &Node| Some((node.volatile.disk_id?, self.failure_domain(&node.record)));
         self.nodes

@@ -82,7 +82,8 @@ impl Endorsements {
             owner.node_revocations.extend(unrecorded);
         }
 
-        // A seat whose holder changes either becomes vacant or needs the new holder's endorsement.
+        // A seat whose holder changes is marked vacant if the new holder is a placeholder.
+        // Otherwise it records the owner's endorsement, which permits the new holder to take it.
         let holders = old_set.members().iter().zip(members).enumerate();
         for (seat, (position, (old_holder, new_holder))) in ownership.seats.iter_mut().zip(holders)
         {

@@ -128,7 +128,7 @@ impl StoredManagedNode {
         })
     }
 
-    /// Returns the generation for the next start of the node.
+    /// Returns the generation for the next start of the node: a count of the attempts to start it.
     pub(crate) fn next_generation(&self) -> u64 {
         // If the store was restored, the instance may have a later generation than this record.
         let instance_generation = self

@@ -344,7 +344,8 @@ impl RegistryFenceReason {
                 platform,
             }),
             blocked.declare(&Self::NoLease),
-            // Delay this alert, because a restore does the takeover itself once its nodes run.
+            // Delay this alert: the command that restores a site performs the takeover itself once
+            // the nodes run, so the condition normally clears without an operator.
             blocked.with_delay_s(300).declare(&Self::TakeOverNeeded),
             AlertPolicy::critical("AxolotlOrphanedData").declare(&Self::OrphanedData {
                 nodes: vec![node(5), node(6)],

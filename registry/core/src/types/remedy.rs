@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_remedy_names_the_down_zones_if_they_restore_the_quorum_and_otherwise_the_nodes() {
+    fn the_advice_names_zones_if_switching_them_on_restores_the_quorum_and_otherwise_names_nodes() {
         for (zones, missing, expected) in [
             (
                 &["m1", "m3"][..],

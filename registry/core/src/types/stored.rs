@@ -431,8 +431,9 @@ impl StoreContents {
                 signed,
                 epoch,
             } => {
-                // The ballot is a fencing token. A process with a newer one may sign a different
-                // record for the same epoch, so the record of this ballot must not be released.
+                // The ballot, the number of a recovery attempt, is a fencing token. A process with
+                // a newer ballot may sign a different record for the same epoch, so refuse this
+                // record before it can reach any node.
                 if self.ballot_state.newest() != Some(*ballot) && !mutant!(OldBallotSigned) {
                     return Err(StoreWriteRefusal::OldBallot(*ballot));
                 }

@@ -26,7 +26,7 @@ fn after(reads: &[(u64, Revision)]) -> StoreWitness {
 }
 
 #[test]
-fn a_write_is_guarded_by_leader_key_and_last_write() {
+fn an_etcd_write_requires_the_leader_key_the_lease_and_the_last_write_to_be_unchanged() {
     let term = ReplicaLeadershipPeriod {
         leader_key_revision: 3,
         lease_id: 77,
@@ -41,7 +41,7 @@ fn a_write_is_guarded_by_leader_key_and_last_write() {
 }
 
 #[test]
-fn the_lease_is_trusted_by_a_replica_that_watched_the_writes() {
+fn a_replica_trusts_the_etcd_lease_only_if_it_has_seen_the_store_being_written_without_gaps() {
     let table: [(_, &[_], _); 9] = [
         ("first read", &[(0, 5)], false),
         ("never written", &[(0, 5), (1, 5), (2, 5)], false),
@@ -75,7 +75,7 @@ fn the_lease_is_not_trusted_after_a_slow_request_or_a_clock_that_jumps_back() {
 }
 
 #[test]
-fn an_older_store_is_refused_and_changes_nothing() {
+fn a_replica_refuses_a_rolled_back_store_and_keeps_its_record_of_the_newer_one() {
     let other = |change: fn(&mut StorePosition)| {
         let mut found = position(9);
         change(&mut found);
@@ -114,7 +114,7 @@ fn an_older_store_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn a_moved_store_is_accepted_but_its_lease_is_not_trusted() {
+fn a_replica_accepts_a_store_moved_to_another_etcd_cluster_but_distrusts_its_lease() {
     let mut witness = after(&[(0, 5), (1, 6)]);
     let moved = StorePosition {
         etcd_cluster_id: 8,
@@ -166,7 +166,7 @@ fn an_open_recovery_is_suspended_if_the_replica_does_not_trust_the_lease() {
 }
 
 #[test]
-fn the_json_format_of_the_witness_is_unchanged() {
+fn a_replicas_record_of_what_it_last_saw_in_etcd_keeps_its_json_format() {
     let text = r#"{"highest":{"cluster":7,"created_ms":100,"last_write":6,"has_chain":true},"asked_ms":1000,"saw_write":true}"#;
     let witness = after(&[(0, 5), (1, 6)]);
     assert_eq!(serde_json::to_string(&witness).unwrap(), text);

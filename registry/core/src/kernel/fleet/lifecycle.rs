@@ -130,8 +130,9 @@ impl ManagedNode {
         let is_created_by_other_tool = self.record.origin == InstanceOrigin::External;
 
         self.phase = match (self.phase.clone(), transition) {
-            // The runtime also reports a blocked or signalled instance as running, so that report
-            // does not end these phases. Nor does it change a start time that is already known.
+            // The runtime reports an instance as running even while it is blocked (unable to start)
+            // or has been signalled to stop, so that report does not end these phases. Nor does it
+            // change a start time that is already known.
             (
                 phase @ (Blocked { .. } | Signalled { .. }),
                 InstanceTransition::ReportedRunning(_),
@@ -185,7 +186,8 @@ impl ManagedNode {
                 Exited(InstanceEnd { observed_at, ..end })
             }
 
-            // Only an instance of another tool can be absent: the registry recreates its own.
+            // Only an instance that another tool created becomes `Absent` when the runtime no
+            // longer lists it. The registry recreates the instances that it created itself.
             (Pending, InstanceTransition::Listed(false)) if is_created_by_other_tool => {
                 Absent(None)
             }
@@ -242,7 +244,8 @@ impl ManagedNode {
                 consecutive_crashes: 0,
             }),
 
-            // In the remaining phases no instance runs. A deliberate stop explains that best.
+            // In the remaining phases no instance runs. If a deliberate stop is on record, report
+            // it in preference to any other reason.
             (_, Some(how)) => ProcessStatus::Stopped(NodeStateReason::Stopped { how }),
             (Pending, None) => ProcessStatus::Down(NodeStateReason::NotStartedYet),
             (Absent(None), None) => ProcessStatus::Down(NodeStateReason::NoContainer),

@@ -70,7 +70,8 @@ impl BackupArchiveReports {
             self.ends_by_location_hash.insert(location_hash, end);
         }
 
-        // A request to disown a timeline is complete once no archive ends on that timeline.
+        // The operator's request to disown (give up) a timeline is complete once no archive ends on
+        // that timeline.
         self.timeline_disown_request = self
             .timeline_disown_request
             .filter(|(timeline, _)| self.any_ends_on(*timeline));
@@ -171,7 +172,8 @@ pub(crate) fn has_passed(end: &ArchiveEnd, chain: &TrackedChain, epoch: Epoch) -
     );
 
     // If the store has the record of the archive's epoch, and that epoch has decided no block yet,
-    // the site's own change is under way. The old validators may still be needed to complete it.
+    // this site is itself changing to that epoch. The old validators may still be needed to
+    // complete the change, so their epoch does not count as ended.
     let is_own_change_under_way =
         end.frontier_certificate.is_none() && chain.epoch_records.contains_key(&archived.epoch);
     is_archive_ahead && !is_own_change_under_way

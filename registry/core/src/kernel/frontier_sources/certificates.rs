@@ -185,7 +185,7 @@ impl EpochCertificates {
             self.is_highest_stored = false;
 
             // If the replaced certificate belongs to an ended epoch, keep it as the provisional end
-            // of that epoch, until the nodes report the true one.
+            // of that epoch, until the nodes report the epoch's actual last certificate.
             if let Some(HighestCertificate { certificate, .. }) = replaced
                 && certificate.epoch < chain.validators.epoch()
                 && !self.epoch_ends.contains_key(&certificate.epoch)

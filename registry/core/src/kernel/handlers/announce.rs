@@ -154,7 +154,8 @@ impl StateChangeAnnouncer<'_> {
             return;
         }
 
-        // Remember the current head: a higher one will show that the epoch has finalised a block.
+        // Remember the current head: a higher head will show that the new epoch has finalised a
+        // block.
         let head = self.state.head(self.out.input_time.now);
         self.state.membership.set_epoch_first_seen(epoch, head);
         self.remove_expelled();

@@ -39,7 +39,8 @@ pub(crate) fn submit(
     if updated != state.endorsements {
         forget_obsolete(chain, &mut updated);
 
-        // Every change costs a write, so it counts against the rate limit of unregistered keys.
+        // Every change costs a write to the store, so limit the rate of changes. Owners have no
+        // limit of their own, and share the limit for calls from unknown keys.
         state
             .nodes
             .check_rate_of_unknown_key(out.input_time.now, false)?;
@@ -84,7 +85,8 @@ fn endorse(
         return Err(OwnershipCallRefusal::Revoked);
     }
 
-    // A node belongs to one owner only: that of its seat, or else the one that endorsed it earlier.
+    // A node belongs to one owner only: the owner of its seat, or else the owner that has already
+    // endorsed it.
     let seat_owner = chain.validators.seat(&node_key).map(|seat| &seat.owner);
     let earlier_endorser = endorsements
         .endorsed
@@ -107,8 +109,9 @@ fn endorse(
         .map(|other| other.node)
         .collect();
     if other_endorsed_keys.len() >= max_endorsements {
-        // Evict only the endorsement of a node that has not registered. Otherwise one owner could
-        // keep admitting new nodes until the table of nodes is full.
+        // The owner is at its limit. Make room only by dropping the endorsement of a node that has
+        // not registered. Otherwise one owner could keep admitting new nodes until the table of
+        // nodes is full.
         let unregistered_key = other_endorsed_keys
             .iter()
             .find(|key| state.nodes.by_key(key).is_none());

@@ -114,7 +114,8 @@ impl RecoveryHandler<'_> {
             None
         };
 
-        // For the planner, a recovery is still in progress in the phase after its record is signed.
+        // For the planner, a recovery stays in progress after its record is signed (the phase
+        // `Recorded`), although it is no longer open then.
         let recovering = match self.recovery.status() {
             Some(status) if is_open || status.phase == RecoveryPhase::Recorded => {
                 Some(RecoveryProgress {
@@ -166,7 +167,8 @@ impl RecoveryHandler<'_> {
         let reason = &status.summary.code;
         let summary = &status.summary;
 
-        // All phases but these two are reported by milestone events, so their log lines are minor.
+        // Every phase except `Probing` and `Waiting` is already reported by an event of its own (a
+        // milestone), so its log line is marked as minor.
         let has_no_milestone = matches!(
             status.phase,
             RecoveryPhase::Probing | RecoveryPhase::Waiting
@@ -292,8 +294,9 @@ impl RecoveryHandler<'_> {
             .unwrap_or(Err(RecoveryRefusal::NoChain))
             .map_err(CallRefusal::Recovery)?;
 
-        // If the decision adds starts, the last of them is this process's new start. The others
-        // belong to the registries that it takes over from, and are stored without a time.
+        // A start identifies one run of a registry. If the decision adds starts, this process
+        // continues as the last of them. The others are runs of the registries that it replaces,
+        // whose start times are unknown and stored as 0.
         if let Some(own_start) = decision.new_registry_starts.last() {
             let wall_ms = self.out.input_time.wall_ms;
             let start_record = |start: &RegistryStart| StoredRegistryStart {

@@ -49,15 +49,17 @@ pub(crate) fn heartbeat(
         .chain()
         .is_some_and(|chain| !chain.validators.contains(key));
 
-    // If all validators were silent, the likely cause is a paused machine or a partition. Give the
-    // other validators time to report too, before any of them is replaced.
+    // If this is the first heartbeat after all validators were silent, the likely cause was a
+    // paused machine or a partition. Give the other validators time to report too, before any of
+    // them is replaced.
     if !lacks_seat && is_first_after_total_silence(state, key, now) {
         state
             .fleet
             .extend_grace_period(now, state.rules.timings.unhealthy_after);
     }
 
-    // A learner that has caught up shows that adding nodes works, which resets that back-off.
+    // The registry backs off from adding nodes while new ones fail to join. A node without a seat
+    // that has caught up shows that joining works, so reset that back-off.
     if is_caught_up && lacks_seat {
         state.fleet.note_join(true, now);
     }

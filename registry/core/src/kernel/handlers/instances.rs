@@ -135,7 +135,8 @@ impl InstanceHandler<'_> {
             self.state.fleet.forget_crashes(label);
         }
 
-        // A node that has run must return to the machine with its data, so it needs no zones.
+        // A node that has run before must return to the machine with its data. Preferred zones are
+        // computed only for a node that has no such machine.
         let last_instance = record.instance.as_ref();
         let home_machine = last_instance.and_then(|instance| instance.machine.clone());
         let zones = if home_machine.is_some() {
@@ -163,7 +164,8 @@ impl InstanceHandler<'_> {
 
     /// Adds a managed node with the next unused number. A later plan starts it.
     pub(crate) fn add(&mut self, need: SpawnReason) {
-        // The runtime's preflight check runs again after the plan is made, and may have failed.
+        // The runtime's check of whether it can start new nodes may have failed since the plan was
+        // made. Add no node then, unless it is for the genesis.
         if need != SpawnReason::Genesis && refusals::new_node_refusal(self.state).is_some() {
             return;
         }
@@ -218,7 +220,8 @@ impl InstanceHandler<'_> {
 
         // If the decision is already stored, only the command is repeated.
         if record.removing.is_none() {
-            // Back off from adding nodes if this one runs, but has sent no heartbeat.
+            // A node that runs but has sent no heartbeat has failed to join. Record that failure,
+            // so that the registry waits before it adds another node.
             let node = self.state.nodes.node_run_by(label);
             let has_joined = node.is_some_and(|node| node.volatile.last_heartbeat.is_some());
             if running.is_some() && !has_joined {
@@ -243,11 +246,13 @@ impl InstanceHandler<'_> {
 
     /// Forgets a node whose removal is complete. The history feature tracks its remaining data.
     pub(crate) fn on_removal_complete(&mut self, label: &NodeId) {
-        // Store the highest number before the records go, so that no number is assigned twice.
+        // Store the highest number before the node's records are deleted, so that no number is
+        // assigned twice.
         let highest_number = self.state.highest_node_number();
         self.state.fleet.reserve_number(highest_number, self.out);
 
-        // The node's label differs from that of its instance if its data was ever wiped.
+        // The node's label may differ from `label`, which names its instance: after a wipe of its
+        // data, a node registers with a new key and gets a new label.
         let node_label = self
             .state
             .nodes
@@ -269,8 +274,8 @@ impl InstanceHandler<'_> {
     pub(crate) fn stop_drained_node(&mut self, label: &NodeId) -> Option<RuntimeCommand> {
         let node = self.state.nodes.all().get(label)?;
         let Some(managed) = self.state.fleet.managed_of(&node.record) else {
-            // Every plan repeats the directive until the node is gone, because a directive is lost
-            // if its stream breaks.
+            // The planner calls this again until the node is gone. Queue the directive each time,
+            // unless the queue is still occupied, because a broken stream loses directives.
             if node.volatile.queued_directives.is_empty() {
                 let reason = StopReason::TakenOut;
                 self.state
@@ -367,7 +372,8 @@ impl InstanceHandler<'_> {
         let label = instance.node.clone();
 
         if !self.state.fleet.managed().contains_key(&label) {
-            // An unrecorded instance that a registry created is handled with the next listing.
+            // The store has no record of this instance. If a registry created it, leave it to the
+            // next full listing of the runtime's instances, which decides whether to keep it.
             if listed.origin == InstanceOrigin::Registry {
                 return;
             }

@@ -131,8 +131,9 @@ impl RuntimeListingHandler<'_> {
     ) -> (BTreeSet<NodeId>, Vec<Instance>) {
         let now = self.out.input_time.now;
 
-        // Sort the instances on record first, so that they are the ones that keep running. A second
-        // instance of a node can appear when a machine that was cut off comes back.
+        // Put the instances that the store has on record at the front, because only the first
+        // instance of each node keeps running. A node can have a second instance when a machine
+        // that was cut off comes back.
         running.sort_by_key(|listed| {
             let Instance {
                 node,
@@ -164,7 +165,8 @@ impl RuntimeListingHandler<'_> {
             }
 
             // An unrecorded instance with a number that this store assigned belongs to a node that
-            // was removed, or to a start that was given up.
+            // was removed, or to a start that was given up. Stop it, like any second instance of a
+            // node.
             let is_first_of_node = running_labels.insert(label);
             if is_first_of_node && !is_unrecorded_registry_node {
                 self.instances().on_running(listed, now);
@@ -273,8 +275,9 @@ impl RuntimeListingHandler<'_> {
             }
             state.fleet.reserve_number(number, self.out);
 
-            // A stopped node that a newer store created may be a validator. This store learns only
-            // later which seats the newer one assigned.
+            // A number above all that this store has assigned means that a newer copy of the store
+            // created the node. If that node is stopped, it may still be a validator: this store
+            // learns only later which seats the newer copy assigned.
             let listed = listing.iter().find(|listed| listed.instance.node == *label);
             let is_left_by_newer_store = is_first_listing
                 && number > self.memory.highest_number_at_start

@@ -68,8 +68,8 @@ impl GovernanceProposalHandler<'_> {
         (proposal.change == motion).then(|| proposal.epoch())
     }
 
-    /// Returns the motion to which a request to withdraw refers: that of the proposal which may
-    /// still take effect, or of the one that is already being withdrawn.
+    /// Returns the change that a request to withdraw refers to: the change of the proposal that may
+    /// still take effect, or of the proposal that is already being withdrawn.
     fn motion_to_withdraw(&self) -> Option<&ProposedChange> {
         let mut proposals = self.state.membership.chain()?.proposals();
         let newest = proposals.next()?;
@@ -77,7 +77,8 @@ impl GovernanceProposalHandler<'_> {
             return Some(newest.change);
         }
 
-        // An open record that is not alive is itself a withdrawal, of the proposal before it.
+        // If the newest proposal is open and yet has no change that may take effect, it is itself a
+        // withdrawal. It withdraws the proposal before it.
         if newest.outcome == GovernanceProposalOutcome::Open {
             return Some(proposals.next()?.change);
         }
@@ -138,7 +139,8 @@ impl GovernanceProposalHandler<'_> {
             (OwnerChange::Init { owners }, None) => {
                 let (members, first_ownership) = roster.with_first_owners(owners)?;
 
-                // A motion names only the owners' shares, so compare the individual seats too.
+                // A `ProposedChange` says only how many seats each owner has. To recognise a
+                // repeated request, also compare which validator belongs to which owner.
                 let are_same_seats_proposed = chain
                     .ownerships()
                     .any(|proposed| proposed.seats == first_ownership.seats);
@@ -195,9 +197,10 @@ impl GovernanceProposalHandler<'_> {
     ) -> Result<ClusterEvent, CallRefusal> {
         let chain = self.chain_ready_for_proposal()?;
 
-        // On a governed chain, convert the older field `permissions_administrator` into
-        // `administrators` where possible. An administrator that is set through the older field
-        // could never be replaced, and could not replace an existing one.
+        // If owners or offline keys govern the chain, convert the older field
+        // `permissions_administrator` into `administrators` where the validators support that
+        // field. An administrator that is set through the older field could never be replaced, and
+        // could not replace an existing administrator.
         let do_validators_support_charter =
             rule_changes::outdated_validators(self.state, chain, |versions| {
                 !versions.supports_charter
@@ -240,7 +243,7 @@ impl GovernanceProposalHandler<'_> {
     }
 
     /// Signs a record that changes forks or parameters, or a withdrawal, and returns its number. If
-    /// the open proposal already has this motion, returns that proposal's number instead.
+    /// the open proposal already makes the change `motion`, returns that proposal's number instead.
     fn sign_rule_change(
         &mut self,
         motion: &ProposedChange,
@@ -255,7 +258,7 @@ impl GovernanceProposalHandler<'_> {
         let chain = self.chain_ready_for_proposal()?;
 
         // The new record would void the newest proposal. Refuse if that proposal is open or about
-        // to be reissued, unless the new motion is meant to replace it.
+        // to be signed again, unless the requested change is meant to replace it.
         let is_open_or_awaits_reissue = |proposal: &TrackedGovernanceProposal<'_>| {
             proposal.outcome == GovernanceProposalOutcome::Open
                 || snapshot::observe(self.state, now, None)

@@ -36,12 +36,14 @@ pub(crate) fn ensure_disruption_budget(
 ) -> bool {
     let applied = match state.disruption.applied_budget().cloned() {
         Some(applied) => applied,
-        // This deployment uses a budget, but none has been applied yet.
+        // A registry that uses a lease runs on Kubernetes and needs a budget. None has been applied
+        // yet, so compare with an empty budget.
         None if state.rules.uses_leadership_lease => DisruptionBudget::default(),
         None => return true,
     };
 
-    // Register the members first, so that the required budget takes them into account.
+    // Record the members as a possible next validator set first, so that the required budget takes
+    // them into account.
     state.disruption.set_waiting_members(members);
     let required = budget::disruption_budget(state);
 
@@ -190,8 +192,9 @@ impl EpochRecordHandler<'_> {
         };
 
         let signed = if let Some(kind) = change.rule_change_kind() {
-            // The planner changes rules only to follow up on an earlier proposal. That must not
-            // supersede a record that the operator has had signed since the plan was made.
+            // The planner changes forks or parameters only to repeat or withdraw an earlier
+            // proposal. A record that is pending now was requested by the operator after the plan
+            // was made, and must not be superseded.
             if chain.pending_epoch_record.is_some() {
                 return;
             }
@@ -228,8 +231,8 @@ impl EpochRecordHandler<'_> {
             .event(&ClusterEvent::EpochSigned { epoch, why: change });
     }
 
-    /// Signs a new record for a change of the owners whose record `voided` was displaced by another
-    /// one. Returns `None` if the change can no longer be made.
+    /// Signs a new record for a change of the owners whose record `voided` became void because
+    /// another record took force first. Returns `None` if the change can no longer be made.
     fn sign_reissued_proposal(
         &self,
         chain: &TrackedChain,

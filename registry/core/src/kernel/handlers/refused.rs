@@ -54,7 +54,8 @@ pub(crate) fn answer_frontier_request(
     let key = &signed.key;
     let chain = state.membership.chain().ok_or(CallRefusal::UnknownKey)?;
 
-    // Accept the validators of the archive's epoch too: the store may be too old to know them.
+    // Also answer the validators that the backup archive names: the store may be too old to know
+    // them.
     let archive_ahead_of_store = state.backup_archive_reports.ahead_of(chain);
     let had_seat = chain.has_named(key)
         || archive_ahead_of_store.is_some_and(|end| end.validators.contains(key));
@@ -69,8 +70,8 @@ pub(crate) fn answer_frontier_request(
         return Err(CallRefusal::TooMany);
     }
 
-    // A hold is a signed order not to vote, for a validator whose epoch has ended although it could
-    // not verify any proof of that.
+    // If the validator's epoch has ended, sign a hold: an order not to vote. The validator needs it
+    // because it may be unable to verify any of the proofs.
     let chain_id = chain.document.chain().id.0;
     let hold = match request.process {
         Some(process) if frontier::must_hold_validator(state, request.epoch) => {
@@ -79,8 +80,8 @@ pub(crate) fn answer_frontier_request(
         _ => None,
     };
 
-    // Only a node with a seat gets the highest certificate. A barred node may learn that its own
-    // epochs have ended, but not how the chain has continued.
+    // Only a node with a seat gets the highest certificate. A former validator, which may have been
+    // banned, may learn that its own epochs have ended, but not how the chain has continued.
     let has_seat = state.membership.has_or_gets_seat(key);
     let certificate = state.highest_certificate().filter(|_| has_seat);
 

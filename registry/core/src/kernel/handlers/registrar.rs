@@ -91,8 +91,8 @@ impl Registrar<'_> {
             self.state.tokens.redeem(token, signed.key, self.out);
         }
 
-        // Announce each incarnation once. After the registry restarts, every node that comes back
-        // is announced again.
+        // Log one event per incarnation, that is, per start of the node. `last_seen_at` is not
+        // stored, so after a restart of the registry every node is announced again.
         let is_already_announced = self.state.nodes.by_key(&signed.key).is_some_and(|node| {
             node.volatile.last_seen_at.is_some() && node.record.incarnation == request.incarnation
         });
@@ -146,7 +146,8 @@ impl Registrar<'_> {
             return self.state.nodes.check_rate_of_unknown_key(now, is_expected);
         };
 
-        // Each incarnation has its own request counter, so its first call cannot be a replay.
+        // The request counter begins again with each incarnation (start of the node). The first
+        // call of a higher incarnation cannot be a replay, so skip the check.
         if request.incarnation > node.record.incarnation {
             return Ok(());
         }
@@ -246,7 +247,8 @@ impl Registrar<'_> {
             k => format!("{welcome}; waiting for {k} more nodes"),
         };
 
-        // A node of release 0.5 sends no epoch, and checks only certificates that it has signed.
+        // A node of release 0.5 sends no epoch, and checks only certificates that contain its own
+        // vote. So prefer such a certificate to the highest one.
         let certificate_signed_by_node = match chain {
             Some(chain) if request.epoch.is_none() => state.certificates.signed_by(chain, key),
             _ => None,
@@ -258,8 +260,8 @@ impl Registrar<'_> {
             .map(|epoch| frontier::proofs_for(state, key, epoch))
             .unwrap_or_default();
 
-        // A hold is a signed order not to vote, for a validator whose epoch has ended although it
-        // could not verify any proof of that.
+        // If the validator's epoch has ended, sign a hold: an order not to vote. The validator
+        // needs it because it may be unable to verify any of the proofs.
         let hold = match (chain, request.epoch) {
             (Some(chain), Some(epoch)) if frontier::must_hold_validator(state, epoch) => {
                 let notice = hold_sign_bytes(chain.document.chain().id.0, key, &request.process);
@@ -301,7 +303,8 @@ impl Registrar<'_> {
         };
 
         // Compact storage and short signatures both came with release 0.6. A validator of an
-        // earlier release would refuse a genesis that uses either.
+        // earlier release would refuse a genesis that uses either, so one version check decides on
+        // both.
         let supports_short_form = |member: &Member| {
             let node = self.state.nodes.by_key(&member.public_key);
             node.is_some_and(|node| {
@@ -380,7 +383,7 @@ impl Registrar<'_> {
         heartbeats::heartbeat(self.state, at.now, at.wall_ms, &signed.key, heartbeat)?;
 
         // Anybody with the join token can run an untrusted node, so these reports count only from
-        // trusted ones.
+        // trusted nodes: those that have a seat or may get one.
         if let Some(Node { record, .. }) = self.state.nodes.by_key(&signed.key)
             && self.state.is_trusted(record)
         {

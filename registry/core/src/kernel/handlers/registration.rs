@@ -97,7 +97,8 @@ pub(crate) fn register(
     let mut record = unlabelled_record(caller, request, old_record);
     let grant = caller.grant.as_ref();
 
-    // Unless registration is open, a node needs an earlier admission, a token or an endorsement.
+    // Unless registration is open, a node needs an earlier admission, a token, or the endorsement
+    // of an owner of seats.
     let is_still_admitted = match old_record {
         Some(old) => !state.has_lost_admission(old),
         None => state.membership.has_named(&caller.key),
@@ -188,14 +189,16 @@ fn admit_known_key(
         record.approval = old.approval;
     }
 
-    // Starting a drained node again brings it back. But a restart does not cancel a drain that is
-    // still in progress, that is, while the node has its seat.
+    // `leaving` marks a node that the operator is taking out of service. Starting the node again
+    // clears the mark, but only once it has lost its seat. Until then the departure is still in
+    // progress, and a restart does not cancel it.
     let is_same_incarnation = request.incarnation == old.incarnation;
     if is_same_incarnation || state.membership.has_or_gets_seat(&record.public_key) {
         record.leaving = old.leaving;
     }
 
-    // A node that had lost its admission was not counted as a stranger, so it needs room again.
+    // The number of strangers (admitted nodes that may not validate) is limited. A node that had
+    // lost its admission was not counted, so check the limit again when it returns.
     let returns_as_stranger = state.has_lost_admission(old) && is_admitted_stranger(state, &record);
     if returns_as_stranger && !has_room_for_stranger(state) {
         return Err(CallRefusal::Full);
@@ -209,7 +212,8 @@ fn admit_known_key(
         _ => LabelOrigin::Unchanged,
     };
 
-    // The counter and the time differ in every registration, and are not worth a write.
+    // Ignore the counter and the time when deciding whether the record has changed. They differ in
+    // every registration, and are not worth a write to the store.
     let comparable_record = NodeRecord {
         last_registration_counter: old.last_registration_counter,
         registered_ms: old.registered_ms,
@@ -233,13 +237,15 @@ pub(crate) fn conflict_with_other_process(
     let node = state.nodes.by_key(key)?;
     let old = &node.record;
 
-    // A request from another volume is refused later, with a reason of its own.
+    // The same process is no conflict. A request from another volume is refused later, with a more
+    // specific reason.
     if request.volume_id != old.volume_id || request.process == old.process {
         return None;
     }
 
-    // A node increments its incarnation before it registers. A new process without a higher
-    // incarnation therefore runs on a copy of the data directory.
+    // A node increments its incarnation, a count of starts in its data directory, before it
+    // registers. A new process without a higher incarnation therefore runs on a copy of the data
+    // directory.
     if request.incarnation <= old.incarnation {
         return Some(CallRefusal::OtherStart {
             label: old.label.clone(),
@@ -399,6 +405,8 @@ fn admit_new_key(
         .cloned()
         .unwrap_or_else(|| NodeId::numbered(next_number));
 
+    // The label is chosen from the first source that applies: the token that the registry gave to
+    // an instance, an epoch record, or the node's request.
     let mut superseded = None;
     let (label, label_origin) = if let Some(AdmissionTokenRights::Instance(instance)) = grant {
         record.instance = Some(instance.clone());
@@ -539,8 +547,9 @@ fn may_be_alive(state: &KernelState, now: Now, label: &NodeId) -> bool {
         .map(|verdict| verdict.state);
     match node_state {
         Some(NodeState::Healthy | NodeState::Syncing | NodeState::Unreachable) => true,
-        // A node that has not called since the registry started may still be alive. A managed node
-        // is the exception: the process that is now registering is the one its instance runs.
+        // A starting node may be alive, even if it has not called since the registry started. The
+        // exception is a node that the registry runs and that has not called: its instance now runs
+        // the process that is registering, so the old node is gone.
         Some(NodeState::Starting) => state.nodes.all().get(label).is_some_and(|node| {
             node.volatile.last_seen_at.is_some() || state.fleet.managed_of(&node.record).is_none()
         }),

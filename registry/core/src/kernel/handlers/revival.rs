@@ -57,7 +57,8 @@ fn nodes_to_revive(state: &KernelState, nodes_with_data: &BTreeSet<NodeId>) -> V
         let may_have_seat =
             state.provenance.is_unconfirmed() || state.instance_has_or_gets_seat(&record.label);
 
-        // A spare that stayed stopped would be removed, and its successor would need a state sync.
+        // Also start a node that may be a spare (a standby for a seat). If it stayed stopped, it
+        // would be removed, and its replacement would have to download the whole state.
         let may_be_spare = state.rules.spare_nodes > 0
             && record.origin == InstanceOrigin::Registry
             && !record.observer;

@@ -115,8 +115,8 @@ impl SentDirectives {
             directives.push(Directive::Bar { keys });
         }
 
-        // Two records can wait for a block: the open proposal, and a change of the validators that
-        // was signed after it.
+        // Up to two epoch records wait to be included in a block: the open governance proposal, and
+        // a change of the validators that was signed after it.
         let pending = chain.and_then(|chain| chain.pending_epoch_record.as_ref());
         let earlier_proposal = chain
             .and_then(TrackedChain::open_proposal)
@@ -238,13 +238,15 @@ impl ControlStreamHandler<'_> {
             .unwrap_or_default();
         let mut directives = Vec::new();
 
-        // Introduce the registry's start first: the node decides by it whether to accept the rest.
+        // Send the introduction first. It identifies this run (start) of the registry, and the node
+        // decides from it whether to accept the other directives.
         let current_start = self.recovery.durable().registry_starts.last().copied();
         if sent.introduced_registry_start != current_start {
             sent.introduced_registry_start = current_start;
             directives.push(self.recovery.introduction());
 
-            // Send both lists again. If the node refused the previous start, it dropped them.
+            // Send the peers and the barred keys again. If the node refused the registry's previous
+            // start, it has dropped both lists.
             sent.peers = None;
             sent.barred_keys = None;
         }
@@ -253,9 +255,9 @@ impl ControlStreamHandler<'_> {
             directives.extend(sent.take_changes(self.state, &node.record.versions));
         }
 
-        // A node that lags may not know the owners who appointed this registry, and could not
-        // verify the list of peers that it needs to catch up. Attach the changes of the owners to
-        // that list.
+        // A node obeys this registry because the chain's owners have appointed its key. A node that
+        // lags may not know those owners yet, and would reject the list of peers that it needs to
+        // catch up. So attach the records that changed the owners to that list.
         let chain = self.state.membership.chain();
         let is_peer_list = |directive: &Directive| matches!(directive, Directive::Peers { .. });
         let needs_owner_changes =

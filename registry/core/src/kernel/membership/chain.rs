@@ -199,7 +199,8 @@ impl TrackedChain {
             self.proposed_changes
                 .insert(number, (change, predecessor.epoch()));
         } else {
-            // This record is no proposal, but it may replace one with the same number.
+            // This record is not a governance proposal, but it may overwrite a proposal with the
+            // same number, whose entry must then go.
             self.proposed_changes.remove(&number);
         }
 
@@ -210,13 +211,15 @@ impl TrackedChain {
         self.epoch_records.insert(number, signed);
     }
 
-    /// Puts a signed record into force, and recomputes everything that follows from the lineage.
+    /// Puts a signed record into force, and recomputes everything that follows from the lineage:
+    /// that record and all its predecessors.
     pub fn enter(&mut self, epoch: Epoch) {
         if let Some(set) = self.sets.get(&epoch) {
             self.validators = set.clone();
         }
 
-        // Any other pending record succeeds the epoch that just ended, so no block can carry it.
+        // The pending record is either this one, or a rival successor of the epoch that has just
+        // ended, which no block can include any more.
         self.pending_epoch_record = None;
 
         self.successors_by_record_hash = self
@@ -293,10 +296,10 @@ impl TrackedChain {
         })
     }
 
-    /// Returns the forks that the records of the lineage activate.
+    /// Returns the forks that the record in force and its predecessors activate.
     fn forks_in_force(&self) -> ForkSchedule {
         // Nodes checked each change at the height of the block that carried it. The store does not
-        // know that height, so use the lowest possible one.
+        // know that height, so use the lowest possible one, just above the record's base.
         let changes_newest_first: Vec<(ForkChange, Height)> = self
             .lineage()
             .filter_map(|record| match record.kind {
@@ -317,15 +320,16 @@ impl TrackedChain {
         forks
     }
 
-    /// Returns the parameters that the lineage sets, and the number of its last parameter record.
+    /// Returns the parameters that the record in force and its predecessors set, and the number of
+    /// the last parameter record among them.
     fn params_in_force(&self) -> (ParamsSchedule, Option<Epoch>) {
         let changes_newest_first: Vec<(Epoch, &ParamsChange)> = self
             .lineage()
             .filter_map(|record| Some((record.number, record.kind.params()?)))
             .collect();
 
-        // The height of the block that carried a record is unknown here, and does not matter: a
-        // change that names no height is in force once its epoch is.
+        // Pass height 0 for the block that carried each record. The true height is unknown here,
+        // and does not matter: a change without an activation height is in force once its epoch is.
         let mut params = ParamsSchedule::from(ChainParams::of_genesis(&self.document));
         for (_, change) in changes_newest_first.iter().rev() {
             params = params.with_change_unchecked(change, Height(0));
@@ -462,7 +466,8 @@ impl TrackedChain {
     /// one, and those that it replaced before they had expired. Returns none unless a planned
     /// record is pending.
     pub fn carriable_records(&self) -> impl Iterator<Item = &SignedRecord> {
-        // The base of the pending record is the head at the time of its signing.
+        // The pending record's base height was the chain's head when it was signed. A record that
+        // expires above that height had therefore not expired when it was replaced.
         let pending_base = match &self.pending_epoch_record {
             Some(pending) if pending.record.kind.is_planned() => Some(pending.record.base_height),
             _ => None,
@@ -519,8 +524,9 @@ impl TrackedChain {
 
     /// Returns when the pending record may be replaced.
     pub fn replaceable_at(&self) -> Now {
-        // Each replacement uses up an epoch number. Wait for the signature, or the numbers would
-        // run out while the signer is unavailable.
+        // Each replacement uses up an epoch number, and a record may skip only so many. So never
+        // replace a record that still awaits its signature, or the numbers would run out while the
+        // signer is unavailable.
         if self.unsigned_record().is_some() {
             return Now::MAX;
         }
@@ -649,8 +655,9 @@ impl TrackedChain {
             record: pending, ..
         }) = &self.pending_epoch_record
         {
-            // A pending change of the rules is no substitute for the new record, even with the same
-            // members, if it waits for an approval: that approval may never come.
+            // A pending record with the same seats normally makes the new record unnecessary. The
+            // exception is a change of parameters or forks that needs approval, because that
+            // approval may never come.
             let awaits_approval = pending.kind.params().is_some()
                 || (pending.kind.changes_rules() && record.ownership.is_some());
             let has_same_seats =
@@ -701,8 +708,8 @@ impl TrackedChain {
             lifetime_blocks += APPROVAL_LIFETIME_BLOCKS;
         }
 
-        // A record that schedules or cancels a change must be carried before the height at which
-        // that change activates.
+        // A record that schedules or cancels a change must get into a block before the height at
+        // which that change activates.
         let activation_height = match kind {
             RecordKind::Fork(ForkChange::Activate(next)) => Some(next.height),
             RecordKind::Fork(ForkChange::Cancel) => {
@@ -768,8 +775,9 @@ impl TrackedChain {
             };
             let own_expiry = Height(expiry_height.0 + approval_blocks);
 
-            // A block may still carry a replaced proposal, but the registry watches for that only
-            // while this record is pending. So this record must not expire before those proposals.
+            // A proposal that this record replaces can still get into a block until it expires. The
+            // registry watches for that only while this record is pending, so this record must not
+            // expire before any such proposal.
             let latest_proposal_expiry = self
                 .proposals()
                 .take_while(|proposal| {
@@ -799,7 +807,8 @@ impl TrackedChain {
             }
         }
 
-        // The record is void once enough validators are past its expiry, yet in the old epoch.
+        // The record is void once enough validators have passed its expiry height and are still in
+        // the old epoch, which shows that no block has included it.
         let void_height = pending.record.expiry_height?.0 + EXPIRY_SLACK_BLOCKS;
         let validators_past_expiry = reports
             .iter()

@@ -127,7 +127,8 @@ pub struct LastUndeliveredVotesSwap {
 }
 
 impl LastUndeliveredVotesSwap {
-    /// Restores a swap in a process that starts at the wall-clock time `wall_ms`.
+    /// Restores the last swap (the replacement of a validator whose votes did not arrive) in a
+    /// process that starts at the wall-clock time `wall_ms`.
     pub(crate) fn restored(swap: UndeliveredVotesSwap, wall_ms: u64) -> Self {
         // The clock of the process starts at zero, so the remaining time is also the deadline.
         let elapsed = Duration::from_millis(wall_ms.saturating_sub(swap.at_ms));

@@ -133,13 +133,14 @@ impl<'a> TrackedGovernanceProposal<'a> {
             return true;
         }
 
-        // A proposal without a charter may come from a release that never reissued void proposals.
+        // A proposal without a charter (the owners' rules of governance) may come from an older
+        // release, which never proposed a void change again. So do not repeat it.
         if self.signed.record.charter().is_none() {
             return false;
         }
 
-        // A change of the owners lists all shares, so it would undo any change that the successor
-        // has made to them.
+        // The proposal lists every owner's share of the seats. If `successor` has changed those
+        // shares, repeating the proposal would undo that change.
         successor.ownership.as_deref().map(ProposedChange::from)
             == self
                 .preceding_validator_set

@@ -157,6 +157,7 @@ pub fn find_silent_members(
         }
     }
 
+    // Of f + 1 reports, at least one comes from an honest member.
     let n = set.len();
     let min_reports = if mutant!(OneReportCounts) {
         1
@@ -178,6 +179,7 @@ pub fn find_silent_members(
         let is_proven_voting =
             tally.members_receiving_votes + usize::from(tally.is_received_by_leader) >= min_reports;
 
+        // A member that was silent stays so, as unconfirmed, until enough others receive its votes.
         let earlier_silence = earlier_silences.get(&key);
         if is_silent {
             silences.insert(key, confirmed_silence(&tally, earlier_silence, now));
@@ -190,8 +192,9 @@ pub fn find_silent_members(
         }
     }
 
-    // Blocks were decided, so a quorum did vote. If the reports say otherwise, the fault is in the
-    // network between the members.
+    // Votes are reported as missing only for decided blocks, so a quorum did vote. If the members
+    // that are not silent fall short of a quorum, the fault is in the network, and no member is
+    // blamed.
     if n - silences.len() < set.quorum() {
         silences.clear();
     }

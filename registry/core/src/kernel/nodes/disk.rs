@@ -195,8 +195,9 @@ impl DiskTrend {
 /// Returns the growth in bytes per day: the least-squares slope of the accumulated changes, without
 /// outliers. Returns 0 if usage is constant or shrinks.
 fn growth_per_day(samples: &VecDeque<GrowthSample>, added_bytes: fn(&GrowthSample) -> f64) -> u64 {
-    // The range comes from the second-lowest and second-highest change. At most one sample in each
-    // direction is therefore an outlier, and large steps that recur count as growth.
+    // Changes outside `usual_range` are outliers. The range is based on the second-lowest and
+    // second-highest change, so at most one sample in each direction is left out, and large steps
+    // that recur count as growth.
     let mut changes: Vec<f64> = samples.iter().map(added_bytes).collect();
     changes.sort_by(f64::total_cmp);
     let [_, second_lowest, .., second_highest, _] = changes[..] else {

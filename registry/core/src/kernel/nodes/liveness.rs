@@ -128,7 +128,8 @@ pub fn judge(
                 return verdict(NodeState::Starting, reason, Some(register_by));
             }
         }
-        // `now` counts from the start of the registry, so this is the grace period after it.
+        // `now` counts from the start of the registry, so an unmanaged node has `unhealthy_after`
+        // from that start to make its first call.
         ProcessStatus::Unmanaged if evidence.last_seen_at.is_none() && now < unhealthy_after => {
             let reason = Some(NodeStateReason::NotSeenSinceStart);
             return verdict(NodeState::Starting, reason, Some(unhealthy_after));
@@ -181,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_of_evidence_gives_the_documented_state_and_deadline() {
+    fn heartbeats_peer_reports_and_process_status_give_a_node_the_documented_state_and_deadline() {
         let running = ProcessStatus::Running(s(100));
         let down = ProcessStatus::Down(NodeStateReason::Restarting);
         let stopped = ProcessStatus::Stopped(NodeStateReason::Stopped {
@@ -254,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn without_new_reports_a_nodes_state_changes_only_at_its_deadline() {
+    fn without_new_reports_a_nodes_state_does_not_change_before_its_reevaluation_time() {
         for reached in [None, Some(s(112))] {
             let facts = LivenessEvidence {
                 last_reached_by_peer_at: reached,

@@ -30,7 +30,7 @@ pub(crate) fn needs_archive_replacement(
         return false;
     }
 
-    // A halted chain must not wait for a replay.
+    // A new archive node must replay every block, and a halted chain must not wait that long.
     let is_chain_live =
         observed.recovery.is_none() && observed.voting_count() >= observed.current_quorum();
     if !is_chain_live {

@@ -9,14 +9,16 @@ use crate::kernel::{membership::disruption::DisruptionBudget, state::KernelState
 /// budget would block the drain of a machine forever.
 const MIN_PROTECTED_VALIDATORS: usize = 4;
 
-/// Returns the budget that the engine should have.
+/// Returns the disruption budget that Kubernetes should enforce: how many validators must stay up
+/// while it drains a machine, and which nodes count as validators.
 pub(crate) fn disruption_budget(state: &KernelState) -> DisruptionBudget {
     let Some(chain) = state.membership.chain() else {
         return DisruptionBudget::default();
     };
 
-    // Besides the set in force, consider those of the signed records, and that of a record which
-    // will be signed once the engine has its budget.
+    // The budget must protect every validator set that is or may come into force: the current set,
+    // the sets of signed records, and the set of a record that is signed only once Kubernetes has
+    // applied this budget.
     let signed_records = chain
         .pending_epoch_record
         .iter()
@@ -58,8 +60,8 @@ pub(crate) fn disruption_budget(state: &KernelState) -> DisruptionBudget {
             .as_ref()
             .is_some_and(|(_, beat)| beat.voting);
 
-        // A validator that keeps its seat but does not vote now is put in neither list, so that the
-        // engine keeps treating it as before.
+        // A validator that keeps its seat but does not vote now is put in neither list, so that
+        // Kubernetes keeps treating it as before.
         if !is_in_every_set {
             budget.non_validators.insert(label.clone());
         } else if is_voting {

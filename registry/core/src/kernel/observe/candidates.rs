@@ -126,8 +126,8 @@ fn is_running_or_expected(
         Some(NodeState::Starting) => {
             node.volatile.last_seen_at.is_some() || managed.is_some_and(ManagedNode::should_run)
         }
-        // A drained node stays drained, even if it runs because a call of an earlier registry
-        // process arrived late and started it.
+        // A node that the operator has drained (taken out of service) does not count even if it
+        // runs: a delayed call of an earlier registry process may have started it.
         Some(_) => {
             managed.is_none_or(|managed| managed.record.stopped != Some(DeliberateStop::Drained))
         }
@@ -217,8 +217,9 @@ fn was_removed(state: &KernelState, record: &NodeRecord) -> bool {
 /// Returns how many nodes count against `MAX_NODES`: those that are or may become validators, and
 /// that run or are being started.
 pub(crate) fn living_node_count(state: &KernelState, verdicts: &LivenessVerdicts) -> usize {
-    // A managed validator that is unfit does not count. Such validators keep their seats until all
-    // their successors run, so counting them could leave no room for those successors.
+    // A managed validator that reports itself unfit to vote does not count. Such validators keep
+    // their seats until all their successors run, so counting them could leave no room for those
+    // successors.
     let runs_unfit_validator = |managed: &ManagedNode| {
         let node = state.nodes.node_run_by(&managed.record.label);
         node.is_some_and(|node| {
@@ -264,7 +265,8 @@ pub(crate) fn stage(node: &Node, health: Option<NodeState>) -> CandidateStage {
     if health == Some(NodeState::Healthy)
         && let Some(caught_up_since) = node.volatile.caught_up_since
     {
-        // Measure up to the last heartbeat, since only that shows that the node has kept up.
+        // Measure up to the last heartbeat, not up to now: nothing shows that the node has kept up
+        // since then.
         return if received_at.saturating_sub(caught_up_since) >= MIN_CAUGHT_UP_TIME {
             CandidateStage::Ready
         } else {

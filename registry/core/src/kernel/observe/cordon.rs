@@ -35,7 +35,7 @@ pub(crate) fn excused_spares(state: &KernelState) -> impl Iterator<Item = &Node>
     })
 }
 
-/// Applies the cordon, if one is requested.
+/// Applies the cordon, the planned absence of a zone for maintenance, if one is requested.
 pub(super) fn apply(state: &KernelState, observed: &mut ObservedCluster) {
     let Some(request) = &state.feature_requests.cordon else {
         return;
@@ -53,7 +53,8 @@ pub(super) fn apply(state: &KernelState, observed: &mut ObservedCluster) {
         excused_spare_count: excused_spares(state).count(),
     };
 
-    // An excused instance is expected back, so it must not be removed for being down or silent.
+    // An instance that is down for the maintenance is expected back, so it must not be removed for
+    // being down or silent.
     for instance in &mut observed.instances {
         if cordon.instances_allowed_down.contains(&instance.label) {
             instance.removal_reason = None;
@@ -77,10 +78,11 @@ fn is_explained_by_maintenance(condition: &ValidatorCondition) -> bool {
     }
 }
 
-/// Lets the absent validators of the cordoned zone keep their seats, unless the quorum is lost.
+/// Lets the absent validators of the zone under maintenance keep their seats, unless the quorum is
+/// lost.
 fn excuse_seats(state: &KernelState, request: &CordonRequest, observed: &mut ObservedCluster) {
-    // Without a quorum no seat is excused, because a recovery must fill every seat that has no
-    // survivor.
+    // Without a quorum, maintenance is no excuse for being absent: a recovery must give the seat of
+    // every absent validator to another node.
     let remaining_validators = observed
         .seats
         .iter()
@@ -111,10 +113,11 @@ fn excuse_seats(state: &KernelState, request: &CordonRequest, observed: &mut Obs
     }
 }
 
-/// Keeps the candidates in the cordoned zone from taking a seat.
+/// Keeps the candidates in the zone under maintenance from taking a seat.
 ///
-/// The exception is a failure, for which a ready candidate in the zone is the last choice. A
-/// validator that may be switched off soon is still better than one that has failed.
+/// The exception is the replacement of a failed validator, for which a ready candidate in the zone
+/// is the last choice. A validator that may be switched off soon is still better than one that has
+/// failed.
 fn withhold_candidates(
     state: &KernelState,
     request: &CordonRequest,
@@ -140,12 +143,14 @@ fn withhold_candidates(
             candidate.stage = CandidateStage::NotReady(NodeStateReason::Maintenance);
         }
 
-        // A managed node in the zone that is not excused is a new one, for which the runtime had no
-        // other zone. It must stay a candidate, or the planner would keep adding nodes.
+        // A managed node that is in the zone but not covered by the maintenance was added later,
+        // when the runtime had no other zone for it. It must stay a candidate, or the planner would
+        // keep adding nodes.
         candidate.instance.is_some() && !state.is_cordoned(&candidate.label)
     });
 
-    // The sort is stable, so the order of placement holds within each group.
+    // Put ready candidates first, and among equals those outside the zone. The sort is stable, so
+    // it otherwise keeps the earlier order of preference.
     observed.candidates.sort_by_key(|candidate| {
         let is_not_ready = candidate.stage != CandidateStage::Ready;
         (is_not_ready, is_in_zone(candidate))

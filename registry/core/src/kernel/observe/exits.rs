@@ -28,7 +28,8 @@ pub(super) fn is_quorum_loss_proven(state: &KernelState, now: Now) -> bool {
         return false;
     }
 
-    // An operator who stops or starts nodes one by one gets the usual grace period.
+    // During the grace period the operator may be restarting nodes one by one, so the stopped
+    // validators may still return.
     let is_in_grace_period = state
         .fleet
         .grace_period_until()
@@ -37,8 +38,9 @@ pub(super) fn is_quorum_loss_proven(state: &KernelState, now: Now) -> bool {
         return false;
     }
 
-    // With zones, the runtime uses several engines. After a shutdown that stopped the validators
-    // cleanly, one engine may merely be unreachable, so their exits prove nothing.
+    // With zones, the runtime uses several container engines. Validators that a shutdown stopped
+    // cleanly may be down only because their engine is unreachable, so their exits do not prove
+    // that they will stay down.
     if !state.rules.zones.is_empty() {
         return false;
     }

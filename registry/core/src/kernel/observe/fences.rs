@@ -41,7 +41,7 @@ pub(crate) fn outdated_store(state: &KernelState, now: Now) -> Option<RegistryFe
     })
 }
 
-/// Returns an inhibitor against creating nodes if too few validators have called this process.
+/// Returns a reason not to create nodes if too few validators have called this process.
 ///
 /// To a registry on a copy of the store, all nodes seem to be gone: they run elsewhere, and call
 /// the registry that they know.
@@ -55,8 +55,8 @@ pub(crate) fn missing_contact(state: &KernelState) -> Option<Inhibitor> {
     };
     let have = set.members().iter().filter(has_called).count();
 
-    // Normally at least one honest validator must have called. In a recovery any one is enough,
-    // because an operator may let the chain continue from a single survivor.
+    // Normally f + 1 validators must have called, so that one of them is honest. In a recovery a
+    // single caller is enough, because an operator may let the chain continue from one survivor.
     let needed = if state.recovery_in_progress.is_some() {
         1
     } else {
@@ -145,8 +145,8 @@ pub(crate) fn runs_all_validators(state: &KernelState) -> bool {
         let Some(instance) = &node.record.instance else {
             return false;
         };
-        // A superseded validator ran here even if its instance is no longer managed. Another key
-        // took that instance over, and may have been removed together with it.
+        // A validator whose instance now has another key ran on this machine too, even if the
+        // instance is no longer managed: it may have been removed together with that other key.
         state.fleet.managed().contains_key(instance) || node.record.superseded_by.is_some()
     };
     chain

@@ -51,7 +51,8 @@ pub(crate) fn inhibitors(
     inhibitors
 }
 
-/// Returns the inhibitor for `fence`, for an existing chain or for an unconfirmed store.
+/// Returns what restricts the registry because its store may be stale: `fence`, signs of a chain
+/// that the store lacks, or a restored store that no operator has confirmed yet.
 fn fence_inhibitor(
     state: &KernelState,
     fence: Option<RegistryFenceReason>,
@@ -59,9 +60,9 @@ fn fence_inhibitor(
 ) -> Option<Inhibitor> {
     let fence = fence.or_else(|| fences::existing_chain(state));
 
-    // Two cases must still permit restarts, because only running nodes can resolve them. A restored
-    // store needs the validators for its takeover, and a site that the archive contradicts needs
-    // its nodes for the comparison with the archive.
+    // `Fenced` forbids everything, whereas `Unconfirmed` still permits restarts of nodes. Two cases
+    // need running nodes: a restored store needs the validators' answers to take over, and a site
+    // that its backup archive contradicts needs its nodes for the comparison with that archive.
     let needs_running_nodes = state.provenance.is_unconfirmed()
         || fence
             .as_ref()
@@ -81,8 +82,8 @@ fn spare_may_return_until(state: &KernelState) -> Option<Now> {
         return None;
     }
 
-    // The fleet's grace period counts too. It also follows a partition or a suspended machine,
-    // after which a spare has not had time to report.
+    // Also wait for the end of the general grace period. That period is extended after a partition
+    // or a suspended machine too, when a spare has not yet had time to report.
     let after_last_stop = state.fleet.last_stop_at().map(|at| at + SPARE_RETURN_GRACE);
     after_last_stop.max(state.fleet.grace_period_until())
 }

@@ -157,15 +157,16 @@ fn is_running_silently(
     }
     let label = &managed.record.label;
 
-    // A node that was restarted for an upgrade may convert its data before it reports. Its excuse
-    // ends only if the time is up and the stop that was ordered for the upgrade is still on record.
+    // A node that was restarted for an upgrade may be silent while it converts its data, however
+    // long that takes. But if the stop for the upgrade is still outstanding, the node has not
+    // restarted, and its silence is excused only until `excused_until`.
     if let Some(excused_until) = state.feature_requests.restart_grace_until(label)
         && (now < excused_until || !managed.record.awaits_stop())
     {
         return false;
     }
 
-    // The runtime may yet manage to run a blocked instance.
+    // A blocked instance is one that the runtime has so far failed to start. Give the runtime time.
     if let Some(blocked_since) = managed.blocked_since()
         && now < blocked_since + BLOCKED_TIMEOUT
     {

@@ -45,9 +45,9 @@ pub(crate) fn node_owners(state: &KernelState, candidates: &[Candidate]) -> Opti
     let chain = state.membership.chain()?;
     let ownership = chain.validators.ownership()?;
 
-    // Any new record voids the open proposal. An owner key that the proposal removes could cause
-    // such a record, by letting its validator fail or by revoking a node, and so block its own
-    // removal. The spares and the revocations of such a key are therefore ignored.
+    // Any new epoch record voids the open proposal. An owner whose key the proposal removes could
+    // force such a record, by letting its validator fail or by revoking a node, and so block its
+    // own removal. So ignore the replacement nodes (spares) and the revocations of such an owner.
     let open_proposal = chain.open_proposal().map(|proposal| proposal.signed);
     let proposed_ownership = open_proposal
         .and_then(|signed| signed.record.ownership.as_deref())

@@ -83,8 +83,8 @@ pub(crate) fn follow_up(
     let newest = chain.proposals().next()?;
 
     let change = match (newest.outcome, newest.change) {
-        // An earlier proposal that the expired one superseded could now still get into a block.
-        // A withdrawal prevents that.
+        // The expired proposal may have superseded an earlier proposal that has not expired. That
+        // earlier proposal could now get into a block, so sign a withdrawal to prevent it.
         (GovernanceProposalOutcome::Expired, _) => {
             let head = state.head(now);
             let may_earlier_return = chain
@@ -98,7 +98,8 @@ pub(crate) fn follow_up(
             }
         }
 
-        // A displaced proposal is not repeated once the chain has reached its expiry height.
+        // A proposal is displaced if another record took force first. It is not repeated once the
+        // chain has reached the proposal's expiry height.
         (GovernanceProposalOutcome::Displaced(_), _)
             if newest.signed.record.expiry_height <= Some(state.head(now)) =>
         {
@@ -130,7 +131,8 @@ pub(crate) fn follow_up(
             SeatChange::Fork { change }
         }
         (GovernanceProposalOutcome::Displaced(_), ProposedChange::Owners { .. }) => {
-            // The roster is built here only to check that the proposal is still possible.
+            // The new validator set is built here only to check that the proposal is still
+            // possible.
             let builder = ProposedValidatorsBuilder {
                 state,
                 chain,

@@ -46,7 +46,7 @@ pub(crate) fn requested_shares(
             });
         }
         OwnerChange::Remove { name } => {
-            // The lookup refuses an unknown owner.
+            // Look the owner up only to return an error if it is unknown.
             share_of(&mut shares, name)?;
             shares.retain(|share| share.name != *name);
         }
@@ -108,7 +108,8 @@ fn resize_to_share(seats: &mut Vec<NextEpochSeat>, share: &OwnerSeatShare) {
         });
     }
 
-    // Remove the seats whose validator does not vote first, and among equals the last in the list.
+    // Seats whose validator does not vote are removed first. Among equals, the last in the list
+    // goes first.
     for _ in share.seat_count..current_count {
         let seat_to_remove = seats
             .iter()
@@ -152,7 +153,8 @@ impl ProposedValidatorsBuilder<'_> {
         Ok((members.to_vec(), ownership))
     }
 
-    /// Returns the roster that repeats a proposal which another record has voided.
+    /// Returns the members and the ownership for repeating a proposal that another record has
+    /// voided.
     pub(crate) fn reissue(
         &self,
         voided: &TrackedGovernanceProposal<'_>,
@@ -169,8 +171,9 @@ impl ProposedValidatorsBuilder<'_> {
             return self.with_shares(current, &proposed.shares(), fault_model);
         }
 
-        // The voided proposal introduced the first owners. Its ownership can still fit the current
-        // members, because a replacement keeps the position of its seat in the list.
+        // The chain has no owners, so the voided proposal would have introduced the first ones. It
+        // assigns seats by position, and a replacement validator keeps its predecessor's position,
+        // so it may still fit the current members.
         let members = self.chain.validators.members();
         proposed
             .check(members)
@@ -178,7 +181,8 @@ impl ProposedValidatorsBuilder<'_> {
         Ok((members.to_vec(), proposed.clone()))
     }
 
-    /// Returns the roster in which the owners have `shares`, starting from the ownership `old`.
+    /// Returns the members and the ownership that give the owners their `shares` of the seats,
+    /// starting from the ownership `old`.
     pub(crate) fn with_shares(
         &self,
         old: &Ownership,
@@ -285,8 +289,8 @@ impl ProposedValidatorsBuilder<'_> {
             });
         }
 
-        // A former owner key would return without its revocations, and its endorsements of the
-        // revoked nodes would become valid again.
+        // Refuse the key of a former owner that had revoked nodes. The key would return without its
+        // revocations, so its old endorsements of those nodes would become valid again.
         let had_revocations = self
             .chain
             .epoch_records
@@ -345,8 +349,9 @@ impl ProposedValidatorsBuilder<'_> {
             })
     }
 
-    /// Bars in the charter of `next` the nodes of owners who leave, and the nodes whose revocation
-    /// would be lost with a dropped owner key. Never bars one of `members`.
+    /// Adds nodes to the list of barred (banned) keys in `next`: the nodes of owners who leave, and
+    /// the nodes whose revocation would be lost with a dropped owner key. Never bars one of
+    /// `members`.
     fn bar_leavers(&self, old: &Ownership, members: &[Member], next: &mut Ownership) {
         let needs_bar = |key: &&PublicKey| {
             let last_owner = access::last_owner(self.state, key);

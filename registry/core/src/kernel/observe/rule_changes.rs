@@ -132,9 +132,9 @@ fn check_releases_support(
         }
     }
 
-    // New values always need support. A withdrawal needs this check only on a chain without
-    // parameter records and owners. There it withdraws a fork, yet it is itself a parameter record,
-    // which the validators may not know.
+    // Refuse new values if any of these nodes is too old. Refuse a withdrawal only if the chain has
+    // no parameter records and no owners: the proposal to withdraw must then be a fork, but the
+    // withdrawal is a parameter record, a kind that old validators may not know.
     let withdraws_fork = *change == ParamsChange::Withdraw
         && state.params_version(chain) == 0
         && chain.ownerships().next().is_none();
@@ -162,8 +162,9 @@ fn check_params_height(
         });
     }
 
-    // A record expires at the height that it names. If it expired before the waiting record that it
-    // replaces, validators whose release knows no charters would fall back to the replaced one.
+    // The new record expires at `height`, and must not expire before the waiting record that it
+    // replaces. Otherwise validators of an older release (one without `supports_charter`) would go
+    // back to the replaced record.
     let replaced_expiry = chain
         .waiting_params()
         .and_then(|(record, _)| record.expiry_height);

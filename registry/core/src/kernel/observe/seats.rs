@@ -51,7 +51,8 @@ pub(crate) fn observe_seat(
     let managed = node.and_then(|node| state.fleet.managed_of(&node.record));
     let verdict = node.and_then(|node| verdicts.get(&node.record.label));
 
-    // A vacancy, a revocation or a member that never registers overrides the node's own condition.
+    // The seat has failed, whatever its node's condition, if it is vacant, its owner has revoked
+    // the node, or the node has never registered and is not going to.
     let node_condition = condition_of_node(state, node, managed, verdict, now);
     let is_vacant = state
         .membership
@@ -105,7 +106,8 @@ fn has_failed_to_register(
     now: Now,
 ) -> bool {
     // A managed node with the member's label will be started, and will then register. That does not
-    // hold if an older store has given the label to another node.
+    // hold if another key is registered under the label, as can happen in a store from an older
+    // backup.
     let is_expected_to_register = state.fleet.managed().contains_key(&member.node_id)
         && !state.nodes.all().contains_key(&member.node_id);
     if is_expected_to_register {
@@ -146,7 +148,8 @@ fn condition_of_node(
     let key = &node.record.public_key;
     let heartbeat = node.volatile.last_heartbeat.as_ref().map(|(_, beat)| beat);
 
-    // The verdict lacks a reason only if the node reports in time.
+    // The verdict has no reason if the node's heartbeats are on time. If such a node is not voting,
+    // it has presumably just not started to.
     let why = verdict
         .reason
         .clone()
@@ -161,7 +164,7 @@ fn condition_of_node(
     let are_votes_lost = state.conduct.silences().contains_key(key);
     let is_voting = seems_to_vote && !are_votes_lost;
 
-    // These findings cost the validator its seat, however healthy it is otherwise.
+    // Each of the next five findings costs the validator its seat, however healthy it is otherwise.
     if node.record.superseded_by.is_some() {
         return undated_failure(why, false);
     }
@@ -212,8 +215,9 @@ fn condition_of_node(
             Some(managed) if !managed.is_running() || managed.blocked_since().is_some() => {
                 condition_while_down(state, managed, why, now)
             }
-            // Only the missing heartbeats show this failure. It needs no date, because
-            // `is_isolated` checks whether the other validators still report.
+            // Only missing heartbeats show this failure, so the registry itself may be cut off. No
+            // time of failure is needed to rule that out: `is_registry_isolated` checks whether
+            // other validators still report.
             _ => undated_failure(NodeStateReason::HeartbeatOverdue, false),
         },
         _ => waiting(why, verdict.reevaluate_at),

@@ -137,9 +137,9 @@ pub(crate) fn observe(
         proposal_follow_up: None,
     };
 
-    // The order matters. The cordon first marks the validators that are down for maintenance, so
-    // that the review of undelivered votes does not declare one of them failed. The last two steps
-    // read the conditions of the seats as those two have left them.
+    // The order matters. `cordon::apply` first marks the validators that are down for maintenance,
+    // so that `review_lost_votes` does not declare them failed. Both calls change the conditions of
+    // the seats, which the last two calls read.
     cordon::apply(state, &mut observed);
     observed.review_lost_votes(state.conduct.last_swap(), now);
     archives::reserve_seat_for_archive_node(state, &mut observed);
@@ -169,8 +169,8 @@ fn current_seats(state: &KernelState, verdicts: &LivenessVerdicts, now: Now) -> 
 fn pending_change_of(chain: &TrackedChain, now: Now) -> Option<PendingEpochChange> {
     let signed = chain.pending_epoch_record.as_ref()?;
 
-    // A parameter record may wait for days, and must not hold up healing. If another record
-    // displaces it, it is signed again.
+    // A record that changes parameters may wait for days, and must not hold up the replacement of
+    // failed validators. If another record takes force first, the change is signed again.
     let is_params_record = signed.record.kind.params().is_some();
     if is_params_record && chain.replaceable_at() <= now {
         return None;
@@ -202,7 +202,7 @@ pub(crate) fn recovery_view_from<'a>(
     let chain = state.membership.chain()?;
 
     // A shutdown or the registry's own isolation looks like a lost quorum, and must not start a
-    // recovery.
+    // recovery. So report either as a fence, which forbids the registry to act.
     let fence = if state.fleet.is_shut_down() {
         Some(RegistryFenceReason::ShuttingDown)
     } else if observed.is_registry_isolated(now) {
@@ -362,8 +362,8 @@ pub(crate) fn zones_for_first_start(state: &KernelState, label: &NodeId, now: No
     }
     let observed = observe(state, now, None);
 
-    // Count the other running nodes that may get a seat, which observers never do. Otherwise nodes
-    // that are started together would all choose the same zone.
+    // Count the zones of the other running nodes that may get a seat, so not of observers.
+    // Otherwise nodes that are started together would all choose the same zone.
     let may_get_seat = |instance: &&ObservedInstance| {
         instance.is_running
             && !instance.has_or_gets_seat

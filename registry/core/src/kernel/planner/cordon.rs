@@ -17,7 +17,8 @@ pub(crate) fn shortfall(observed: &ObservedCluster, zone: &Zone) -> usize {
         .saturating_sub(seats_outside.count())
 }
 
-/// Returns how many seats must leave the cordoned zone, besides those that are outgoing anyway.
+/// Returns how many seats must leave the zone under maintenance, besides those that are outgoing
+/// anyway.
 pub(crate) fn seats_to_move(observed: &ObservedCluster) -> usize {
     let Some(cordon) = &observed.cordon else {
         return 0;
@@ -26,7 +27,8 @@ pub(crate) fn seats_to_move(observed: &ObservedCluster) -> usize {
         return 0;
     }
 
-    // An outgoing seat with an owner does not count: it may wait for a spare for days.
+    // On a chain with owners, do not rely on outgoing seats to leave: their owners may take days to
+    // provide a replacement.
     let leaving_anyway = if observed.owners.is_some() {
         0
     } else {
@@ -47,7 +49,7 @@ pub(crate) fn quorum_lack(
 ) -> Option<QuorumShortfall> {
     let zone = &observed.cordon.as_ref()?.zone;
 
-    // Healing takes precedence over the maintenance.
+    // Never defer a change that removes a failed validator: that matters more than the maintenance.
     let removes_failed_validator = observed
         .seats
         .iter()

@@ -80,7 +80,8 @@ impl ObservedCluster {
         };
         let node = seat.member.node_id.clone();
 
-        // The last swap may be this very replacement, decided during the current silence. While its
+        // A swap replaces a validator whose votes do not arrive. If the last swap names this
+        // validator and was decided after `silent_since`, it is this very replacement. While its
         // record is pending, the validator stays failed whatever the newest reports say.
         let is_already_decided = last_swap.is_some_and(|last| {
             last.swap.replaced == seat.member.public_key
@@ -99,7 +100,8 @@ impl ObservedCluster {
             return;
         }
 
-        // Swaps are rate-limited, but repeating one that no block carried is not a new swap.
+        // Swaps are rate-limited. The limit does not apply to repeating a swap whose record never
+        // got into a block.
         if let Some(last) = last_swap
             && !is_already_decided
             && now < last.next_swap_allowed_at
@@ -156,19 +158,22 @@ impl ObservedCluster {
             silence.is_confirmed && silence.missed_heights >= MIN_MISSED_HEIGHTS
         });
         let has_quorum = self.recently_voting_count() >= self.current_quorum();
-        // A proposal may wait for the owners for days, so it does not count as under way.
+        // A pending change that needs the owners' approval may wait for days, so it does not count
+        // as under way.
         let is_change_under_way = self.pending_change.is_some() && !self.awaits_approval();
 
         is_loss_confirmed && has_quorum && !is_change_under_way && self.recovery.is_none()
     }
 
-    /// Returns a failed validator whose replacement takes precedence over a swap.
+    /// Returns a failed validator whose replacement takes precedence over a swap, the replacement
+    /// of a running validator whose votes do not arrive.
     fn failed_validator_to_replace_first(&self) -> Option<NodeId> {
         if mutant!(SilentBeforeGone) {
             return None;
         }
 
-        // A seat whose owner has no spare may wait for days, and must not hold up the swap.
+        // A seat whose owner has no replacement node may wait for days, and must not hold up the
+        // swap.
         let can_be_replaced =
             |seat: &Seat| self.owners.is_none() || spares_for(self, seat).next().is_some();
         self.seats

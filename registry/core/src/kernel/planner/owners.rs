@@ -59,7 +59,7 @@ pub(super) fn report_waiting_seats(
 }
 
 /// Plans at most one record: a replacement, or else a record with the same members that lists the
-/// owners' revocations or anchors this registry's appointment.
+/// owners' revocations or puts their appointment of this registry on the chain.
 pub(super) fn plan_change(
     observed: &ObservedCluster,
     owners: &NodeOwners,

@@ -234,7 +234,8 @@ impl OperationPermits {
             inhibitors.push(Inhibitor::Maintenance);
         }
 
-        // Isolation is reported as the fence only if no other fence applies.
+        // A registry that is cut off from all validators is fenced (forbidden to act). Give that
+        // reason only if it is not fenced for another.
         let mut permits = Self(inhibitors);
         if permits.fence().is_none() && observed.is_registry_isolated(now) {
             permits

@@ -118,7 +118,8 @@ pub fn sort_candidates(
     rule: QuorumRule,
     desired_validators: usize,
 ) {
-    // The occupancy borrows its zones, and cannot borrow them from the slice that is being sorted.
+    // Copy the zones: `occupancy` keeps references to them, which must not point into the slice
+    // that is being sorted.
     let candidate_zones: BTreeSet<Zone> = candidates
         .iter()
         .filter_map(|candidate| candidate.zone.clone())

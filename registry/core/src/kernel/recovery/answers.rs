@@ -115,7 +115,8 @@ impl CollectedAnswers {
     ) -> Vec<RecoveryAnswerFault> {
         let mut faults = Vec::new();
 
-        // An oversized record is slow to check, so it is examined only if a validator reports it.
+        // Examine the epoch record in the answer. An oversized record is slow to check, so it is
+        // examined only if a validator reports it.
         let mut epoch_of_unknown_owners = None;
         let mut unverified_epoch = None;
         if let Some(signed) = answer.record
@@ -148,8 +149,8 @@ impl CollectedAnswers {
             return faults;
         }
 
-        // These small fields are kept for learners too. When a learner gets a seat, the registry
-        // must already know that it has accepted this start.
+        // Keep these small fields for nodes without a seat too. Once such a node gets a seat, the
+        // registry must already know whether the node obeys this run of the registry.
         let node = self.by_node.entry(key).or_default();
         node.accepted_registry_start = answer
             .newest_registry_start
@@ -164,7 +165,8 @@ impl CollectedAnswers {
             node.staged_draft_epoch = Some(staged.draft.number);
         }
 
-        // Drafts, previews and statements are kept only for validators.
+        // The large parts are kept only for validators: the stored draft of a recovery record, and
+        // the statement of the node's last block and lock, or its unsigned preview.
         if !is_in_unstored_record && !is_in_any_set(epochs, &key) {
             return faults;
         }
@@ -237,7 +239,8 @@ impl CollectedAnswers {
             .authorities
             .signer_among(&epochs.chain, epochs.sets, &signed);
         if signer.is_none() {
-            // The node is not at fault if unknown owners may have appointed the signer.
+            // No known authority signed the record. That is not the node's fault if owners whom
+            // this store does not know yet may have authorised the signing key.
             if !may_have_unknown_owners(epochs, &signed) {
                 faults.push(RecoveryAnswerFault::UnknownAuthority {
                     record_epoch: number,
@@ -270,7 +273,8 @@ impl CollectedAnswers {
             .filter(|number| *number > in_force)
     }
 
-    /// Returns the planned record in the block that a recovery with these validators would adopt.
+    /// Returns the planned record in the block that a recovery with these validators would make
+    /// final: the block of the latest lock at the highest head.
     pub(super) fn locked_record<'k>(
         &self,
         validators: impl Iterator<Item = &'k PublicKey>,
@@ -458,8 +462,8 @@ fn check_statement(
         return Err(RecoveryAnswerFault::SealTooFarAhead);
     }
 
-    // Only the genesis block, and the base of a recovery in the store, are final without a
-    // certificate.
+    // The reported head must be final. Only two kinds of block are final without a certificate: the
+    // genesis block, and a block from which a stored recovery continued the chain.
     let head = (statement.head, statement.head_hash);
     let is_genesis = statement.head == epochs.origin.height();
     if statement.certificate.is_none()

@@ -88,7 +88,8 @@ impl Recovery {
         }
     }
 
-    /// Returns the next step of an open recovery whose ballot belongs to this start.
+    /// Returns the next step of an open recovery whose ballot (the number of the attempt) belongs
+    /// to this run of the registry.
     pub(super) fn advance_attempt(
         &mut self,
         cluster: &RecoveryClusterView<'_>,
@@ -154,8 +155,9 @@ impl Recovery {
         steady.iter().filter_map(usable_preview).collect()
     }
 
-    /// Collects previews of the statements, and starts the sealing once they show that the recovery
-    /// could be completed. Until then the attempt can be given up without any trace on the nodes.
+    /// Asks the validators what they would state if they sealed, that is, stopped voting in their
+    /// epoch for good. Starts the sealing once these previews show that the recovery could be
+    /// completed. Until then the attempt can be given up without any trace on the nodes.
     fn dry_run(
         &mut self,
         cluster: &RecoveryClusterView<'_>,
@@ -182,7 +184,8 @@ impl Recovery {
             milestone,
         };
 
-        // If a member has sealed for an earlier attempt, the irreversible step has been taken.
+        // If a member has sealed for an earlier attempt, the irreversible step has been taken, so
+        // the previews can be skipped.
         if self.has_sealed_member(set, cluster.epochs.in_force) {
             return start_sealing(RecoveryMilestone::SealFound);
         }
@@ -204,7 +207,9 @@ impl Recovery {
             }
         }
 
-        // When the exits are proven, the vetoes are about to end. Ask more often, to seal sooner.
+        // A validator vetoes (refuses) the seal while it thinks that the chain may be alive. If the
+        // runtime has proven that too many validators have exited, the vetoes end soon, so ask more
+        // often in order to seal sooner.
         let has_vetoed = |key: &PublicKey| {
             self.answers
                 .of(key)
@@ -260,8 +265,9 @@ impl Recovery {
             .collect()
     }
 
-    /// Suspends the sealing while a quorum of unsealed members seems to be live again, because that
-    /// quorum can continue the chain without a recovery. Returns `None` if the sealing continues.
+    /// Suspends the sealing (ordering members to stop voting for good) while a quorum of unsealed
+    /// members seems to be live again, because that quorum can continue the chain without a
+    /// recovery. Returns `None` if the sealing continues.
     fn handle_returning_quorum(
         &mut self,
         cluster: &RecoveryClusterView<'_>,
@@ -288,7 +294,8 @@ impl Recovery {
                 )),
                 milestone: RecoveryMilestone::Continued,
             }),
-            // Count under a new ballot, which voids the seal directives that are still in flight.
+            // Start to count the unsealed members. Use a new ballot (attempt number), which voids
+            // the orders to seal that are still in flight.
             (true, false) => {
                 let counting = RecoveryIntent {
                     is_counting_unsealed: true,
@@ -300,8 +307,8 @@ impl Recovery {
         }
     }
 
-    /// Asks the members whether they have sealed, and gives up the attempt once a quorum has
-    /// answered that it has not.
+    /// Asks the members whether they have sealed (stopped voting in their epoch for good), and
+    /// gives up the attempt once a quorum has answered that it has not.
     fn count_unsealed_members(
         &mut self,
         cluster: &RecoveryClusterView<'_>,
@@ -350,8 +357,9 @@ impl Recovery {
         self.request_previews(&intent, &reachable, DIRECTIVE_RETRY_INTERVAL, now)
     }
 
-    /// Returns the next step of a takeover. The answers of a quorum reveal whether the lost
-    /// registry had started to seal. If it had, this one completes that recovery.
+    /// Returns the next step of a takeover, by which this registry replaces a lost one. The answers
+    /// of a quorum reveal whether the lost registry had started a recovery and made validators seal
+    /// (stop voting for good). If so, this registry completes that recovery.
     pub(super) fn advance_takeover(
         &mut self,
         cluster: &RecoveryClusterView<'_>,
@@ -360,8 +368,9 @@ impl Recovery {
         start: RegistryStart,
         now: Now,
     ) -> RecoveryStep {
-        // The takeover stored every ballot that the members had reported by then. An unknown ballot
-        // has appeared since, so the operator's decision does not cover it.
+        // When the operator ordered the takeover, every ballot (recovery attempt) that the members
+        // had reported was stored. An unknown ballot has thus appeared since, and the operator's
+        // decision does not cover it.
         if let Some((node, ballot)) = self.answers.unknown_ballot(&self.durable, set) {
             self.show_doubtful_store(cluster, &RecoverySummary::UnknownBallot { node, ballot });
             return RecoveryStep::Wait;
@@ -370,8 +379,9 @@ impl Recovery {
             return step;
         }
 
-        // Every start that continues the takeover must wait for a quorum of each set again. The
-        // lost registry may have signed a staged draft, and only the nodes know that draft.
+        // Wait until a quorum of each set has accepted this run of the registry, even if an earlier
+        // run had such a quorum. The lost registry may have signed a draft record that only the
+        // nodes know.
         let set_without_quorum = Self::sets_to_seal(cluster, &intent)
             .map(|set| (self.answers.members_accepting(set, start).len(), set))
             .find(|(accepting_members, set)| *accepting_members < set.quorum());

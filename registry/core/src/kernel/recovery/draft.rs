@@ -96,8 +96,8 @@ pub(super) fn check_feasibility(
         });
     }
 
-    // Only a member that has sealed the old epoch, from the volume that the epoch names, and whose
-    // statement counts, can keep its seat.
+    // A member keeps its seat only if it has sealed (stopped voting in) the old epoch, the
+    // assessment has not ignored its statement, and it runs on the volume that the epoch names.
     let may_keep_seat = |statement: &SealStatement| {
         let is_ignored = assessment
             .ignored_statement_authors
@@ -222,8 +222,9 @@ fn assess_servable_statements<'s>(
             assess_statements(&used, cluster.epochs.sets)
         };
 
-        // An unreachable author may be locked on a planned record that is unknown, or whose set has
-        // too few survivors. That must not keep the others from recovering without this author.
+        // The obstacle may come from one unreachable author, whose locked block plans an epoch that
+        // is unknown or has too few survivors. Drop that statement and try again, so that the
+        // others can recover without its author.
         if let Err(
             RecoveryObstacle::UnknownEpoch(epoch) | RecoveryObstacle::TooFewSurvivors { epoch, .. },
         ) = outcome
@@ -351,8 +352,9 @@ fn fill_owned_seats(
     reachable: &ReachableKeys,
     mut spares: Vec<&RecoveryNodeView>,
 ) -> RecoveryValidatorChoice {
-    // Leave out any spare with the label or the volume of a placeholder. It could make the draft
-    // invalid, and that would be noticed only after the survivors have sealed.
+    // A placeholder's label and volume are predictable. Leave out any spare that uses one of them:
+    // a duplicate would make the draft invalid, and that would be noticed only after the survivors
+    // have stopped voting for good.
     for position in 0..old_set.len() {
         let vacancy = placeholder(&old_set.record_hash(), position);
         spares.retain(|spare| {
@@ -408,8 +410,8 @@ pub(super) fn build_record(
         .map(|(_, signed)| signed)
         .collect();
 
-    // The new epoch must be above every seal, or its members could not vote. After a takeover they
-    // may have sealed a planned epoch that this store never signed.
+    // A validator never votes again in or below an epoch that it has sealed, so the new epoch must
+    // be above every seal. Validators may have sealed an epoch that only a lost store knew.
     let highest_seal = used_statements
         .iter()
         .map(|signed| signed.statement.sealed_epoch)

@@ -26,8 +26,9 @@ pub(super) enum LeaseEvidence {
 }
 
 impl Recovery {
-    /// Records the ballot that the lease names while this start holds it. Returns the ballot that
-    /// the lease should name from now on, or `None` while this store may not be the newest.
+    /// Records the ballot (the number of a recovery attempt) that is written in the lease which
+    /// this registry holds. Returns the ballot that the lease should name from now on, or `None`
+    /// while this store may not be the newest.
     pub fn read_lease(
         &mut self,
         validators: Option<&ValidatorSet>,
@@ -43,8 +44,9 @@ impl Recovery {
         let is_newest_store = if ballot_in_lease.is_some() {
             self.evidence_of_newer_store().is_none()
         } else {
-            // A blank lease proves nothing, so the rule without a lease applies: this start must be
-            // continuing a recovery, or have been accepted by a quorum.
+            // A lease without a ballot does not show which store is the newest. As without a lease,
+            // this run of the registry must be continuing a recovery, or have been accepted by a
+            // quorum.
             self.is_open() || self.doubt_about_store(validators?, start).is_none()
         };
 

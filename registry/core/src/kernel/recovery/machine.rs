@@ -186,7 +186,8 @@ impl Recovery {
             RecoveryWrite::SignRecord { .. } => {
                 self.replace_ballot_state(self.durable.ballot_state.without_intent());
             }
-            // These change only the epochs, which reach the next step through its `RecoveryClusterView`.
+            // These writes change only the epoch records, which are not kept here: the caller
+            // passes them to each step in the `RecoveryClusterView`.
             RecoveryWrite::ReportedRecord(_)
             | RecoveryWrite::RecordInAdoptedBlock(_)
             | RecoveryWrite::RenumberEpoch { .. } => {}
@@ -209,7 +210,8 @@ impl Recovery {
         }
     }
 
-    /// Returns the introductions that are due to be repeated, and records them as sent.
+    /// Returns the introductions that are due to be repeated, and records them as sent. An
+    /// introduction asks a node to accept this run of the registry.
     fn due_reintroductions(&mut self, in_force: Epoch, now: Now) -> Vec<(PublicKey, Directive)> {
         let Some(start) = self.current_start() else {
             return Vec::new();
@@ -307,8 +309,9 @@ impl Recovery {
             RecoveryStep::Wait => Vec::new(),
         };
 
-        // Send introductions together with the step's directives, never instead of them. Nodes
-        // without a seat can make an introduction due at every step, and would stall the recovery.
+        // Send the introductions of this registry to the nodes together with the step's directives,
+        // never instead of them. Nodes that keep connecting can make an introduction due at every
+        // step, and would otherwise stall the recovery.
         let mut directives = self.due_reintroductions(cluster.epochs.in_force, now);
         directives.extend(step_directives);
         Self::send_or_wait(directives)
@@ -368,8 +371,8 @@ impl Recovery {
         };
 
         match self.advance(&cluster_with_record, now) {
-            // The draft has enough acknowledgements, but the store lacks its predecessor. Store the
-            // locked record first; the next step then signs the draft.
+            // The recovery's draft is ready to be signed, but it succeeds the locked record, which
+            // the store lacks. Store the locked record first; the next step then signs the draft.
             RecoveryStep::Write {
                 change: RecoveryWrite::SignRecord { draft, .. },
                 ..
@@ -417,7 +420,8 @@ impl Recovery {
         }
 
         match self.durable.ballot_state.intent {
-            // Every start uses its own ballots, also to continue the recovery of an earlier start.
+            // An earlier run of the registry opened this recovery. Each run numbers its attempts
+            // with ballots of its own, so continue under a new ballot.
             Some(intent) if intent.ballot.start != start => {
                 self.open_ballot(intent, start, RecoveryBallotReason::Resumed)
             }
@@ -480,7 +484,8 @@ impl Recovery {
 
     /// Records since when each node has been reachable, and forgets the nodes that are gone.
     fn track_nodes(&mut self, cluster: &RecoveryClusterView<'_>, now: Now) {
-        // A new control stream means that the node was disconnected, so its time starts again.
+        // A new control stream means that the node was disconnected, so drop its entry. The loop
+        // below adds it again as reachable since now.
         self.reachable_nodes.retain(|key, (known_stream, _)| {
             let node = cluster.nodes.get(key);
             node.is_some_and(|node| node.is_reachable() && node.control_stream_id == *known_stream)
@@ -508,13 +513,14 @@ impl Recovery {
         });
     }
 
-    /// Returns a write that removes what the store holds about an attempt to seal epochs that have
-    /// all ended since.
+    /// Returns a write that removes what the store holds about a recovery attempt, once a later
+    /// epoch than those it was to seal (stop all voting in) is in force.
     fn clear_obsolete_attempt(&self, cluster: &RecoveryClusterView<'_>) -> Option<RecoveryStep> {
         let ballots = &self.durable.ballot_state;
         let in_force = cluster.epochs.in_force;
 
-        // The members that sealed for an abandoned attempt can vote again in a higher epoch.
+        // A higher epoch is in force, so the members that sealed for an abandoned attempt can vote
+        // again. The note that they need such an epoch can go.
         if ballots
             .abandoned_seal_epoch
             .is_some_and(|sealed| in_force > sealed)
@@ -692,8 +698,9 @@ impl Recovery {
         set: &ValidatorSet,
         now: Now,
     ) -> RecoveryStep {
-        // Members that sealed for an abandoned attempt need a new epoch to vote again. A pending
-        // planned record will bring one, unless it changes the owners: that can wait for days.
+        // Members that sealed (stopped voting for good in this epoch) for an abandoned recovery
+        // need a new epoch, so sign the same set under a new number. A pending record makes that
+        // unnecessary, unless it changes the owners, because its approval can take days.
         let shares_of = |set: &ValidatorSet| set.ownership().map(Ownership::shares);
         let changes_owners = |epoch| {
             let planned_set = cluster.epochs.sets.get(&epoch);
@@ -718,8 +725,9 @@ impl Recovery {
             }
         }
 
-        // Warn of an unknown ballot in the lease now, while the chain runs. The remedy is a
-        // takeover, which is possible only as long as a quorum answers.
+        // If the lease shows that a newer store has existed, warn now, while the chain runs. The
+        // remedy is that the operator lets this registry take over, which needs a quorum that
+        // answers.
         if let Some(reason) = self.evidence_of_newer_store() {
             self.show_doubtful_store(cluster, &reason);
         }
@@ -777,7 +785,8 @@ impl Recovery {
             return None;
         }
 
-        // Do not ask the operator to start an unfit validator: it is already running.
+        // Do not ask the operator to start a validator that is unfit to vote: it is already
+        // running.
         let absent = others
             .iter()
             .map(|member| member.node_id.clone())

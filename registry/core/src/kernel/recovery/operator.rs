@@ -61,8 +61,8 @@ impl Recovery {
             return Err(RecoveryRefusal::RecordSigned { epoch });
         }
 
-        // An operator cannot override a fence: a store that is older than the chain, for example,
-        // is unable to continue it.
+        // An operator cannot override a fence, which forbids this registry to act. A store that is
+        // older than the chain, for example, is unable to continue that chain.
         if let Some(fence) = &cluster.fence {
             return Err(RecoveryRefusal::Fenced(fence.clone()));
         }
@@ -72,7 +72,8 @@ impl Recovery {
         }
         let mut granted = self.grant_data_loss(cluster, set, start, new_start_id)?;
 
-        // A forced record also needs the approval of the offline keys or owners, if there are any.
+        // A recovery that may lose blocks also needs the approval of the chain's offline keys or
+        // owners, if it has any.
         let is_forced = granted
             .ballots
             .intent
@@ -124,8 +125,8 @@ impl Recovery {
             .collect();
         obeyed_generations.sort_unstable();
 
-        // Skip as many of the highest generations as validators can be Byzantine. Otherwise one of
-        // them could block every takeover by reporting a generation that cannot be exceeded.
+        // Ignore the f highest generations, where f validators can be Byzantine. Otherwise one liar
+        // could block every takeover by reporting a generation that cannot be exceeded.
         let max_faulty = set.rule().byzantine_faults(set.len());
         let obeyed_generation = obeyed_generations
             .into_iter()
@@ -149,7 +150,8 @@ impl Recovery {
             .is_some();
         let has_unknown_ballot = self.answers.unknown_ballot(&self.durable, set).is_some();
 
-        // A start that continues an open recovery does not have to be accepted by a quorum.
+        // `doubt_about_store` reports that no quorum has accepted this run of the registry. That is
+        // no sign of an outdated store if the run continues an open recovery, whose quorum is lost.
         is_refused_by_a_member
             || has_unknown_ballot
             || self.durable.ballot_state.provenance.is_unconfirmed()
@@ -176,8 +178,9 @@ impl Recovery {
             ..base_intent
         };
 
-        // A quorum of every set to be sealed must answer. If the lost registry signed a record, any
-        // quorum includes a member that staged its draft.
+        // A quorum of every validator set that the recovery would end must answer. If the lost
+        // registry signed a recovery record, any such quorum includes a member that stored its
+        // draft, so the record cannot go unnoticed.
         let is_answering = |member: &&Member| {
             let key = &member.public_key;
             let answers = self.answers.of(key);
@@ -244,7 +247,8 @@ impl Recovery {
         };
         let base_intent = self.open_or_new_intent(cluster, start);
 
-        // The survivors may refuse this store, so the decision includes a takeover.
+        // The survivors may refuse a registry whose store is outdated. So the decision includes a
+        // takeover, after which they accept this registry.
         if may_have_outdated_store {
             let intent = RecoveryIntent {
                 take_over: true,
@@ -264,7 +268,8 @@ impl Recovery {
             });
         }
 
-        // A forced recovery skips the dry run, and seals at once.
+        // A forced recovery does not first check that it could be completed. It orders the
+        // validators to seal (stop voting) at once.
         let only_waives_margin = survivors >= needed && !may_be_stuck;
         let forced = !only_waives_margin;
         let intent = RecoveryIntent {
@@ -301,14 +306,15 @@ impl Recovery {
             return true;
         }
 
-        // After a takeover, or with a binding draft, the recovery must complete the draft that was
-        // staged earlier. The members of that draft may be lost.
+        // The recovery must complete an earlier draft record after a takeover, or if that draft is
+        // binding (its nodes will accept no other). The members of that draft may be lost.
         let is_binding = |draft: &EpochRecord| cluster.epochs.is_draft_binding(draft);
         if intent.take_over || self.answers.newest_staged_draft(is_binding).is_some() {
             return true;
         }
 
-        // If the block to be adopted carries a planned record, that set needs enough survivors too.
+        // If the locked block that the recovery would make final plans a new validator set, that
+        // set needs enough survivors too.
         self.locked_record(cluster).is_some_and(|signed| {
             let planned_set = ValidatorSet::new(&cluster.epochs.chain, &signed.record, set.rule());
             self.count_survivors(cluster, &planned_set) < min_survivors(&planned_set)

@@ -61,8 +61,9 @@ impl KnownEpochs<'_> {
             return false;
         }
 
-        // Check the acknowledgements before the statements. Anybody can sign thousands of
-        // statements to waste the registry's time, but only the old validators can acknowledge.
+        // Check the nodes' acknowledgements of the record before `check_draft` verifies the
+        // statements in it. Anybody can sign thousands of statements to waste the registry's time,
+        // but valid acknowledgements need the keys of the old validators.
         if check_acknowledgements(chain, signed, old_set).is_err() {
             return false;
         }

@@ -30,8 +30,9 @@ use crate::{
 };
 
 impl Recovery {
-    /// Returns the next step of the sealing phase. Directs the members to seal, stores their
-    /// statements, and stages a draft once the statements suffice.
+    /// Returns the next step of the sealing phase. Directs the members to seal (stop voting in
+    /// their epoch for good), and stores their statements of their last block and lock. Once these
+    /// suffice, has the nodes stage (store) a draft of the recovery's record.
     pub(super) fn advance_sealing(
         &mut self,
         cluster: &RecoveryClusterView<'_>,
@@ -67,8 +68,9 @@ impl Recovery {
             return self.stage(cluster, intent, now);
         }
 
-        // The first seal is the irreversible step, so only steady members are asked for it. Once a
-        // member has sealed, or the operator forces the recovery, every reachable member is asked.
+        // The first seal is the irreversible step, so it is requested only from steady members,
+        // which have been reachable for a while. Once a member has sealed, or the operator forces
+        // the recovery, every reachable member is asked.
         let (reachable, steady) = self.reachable_and_steady_members(cluster, &intent, now);
         let statements = &self.durable.seal_statements;
         let has_stored_seal = statements
@@ -155,8 +157,9 @@ impl Recovery {
                 .is_ok_and(|assessment| assessment.predecessor_epoch() >= epochs.in_force)
         };
 
-        // Reuse a staged draft unchanged in two cases. After a takeover, the lost registry may have
-        // signed that draft. And if the draft is binding, its nodes will acknowledge no other.
+        // Reuse a draft that nodes have already staged (stored) in two cases. After a takeover from
+        // a lost registry, that registry may have signed the draft. And if the draft is binding,
+        // its nodes will acknowledge no other.
         if !intent.accepts_block_loss
             && let Some(staged) = self.answers.newest_staged_draft(is_valid)
             && (intent.take_over || epochs.is_draft_binding(&staged.draft))
@@ -166,9 +169,9 @@ impl Recovery {
             return Ok(start_staging((*staged.draft).clone(), block_holders));
         }
 
-        // A forced recovery makes a new draft, but keeps the block that a staged draft adopted. The
-        // nodes that staged the block may be bound to it, and they can serve it even if the
-        // validators that were locked on it are lost.
+        // A forced recovery makes a new draft, but keeps the locked block that a staged draft would
+        // have made final. The nodes that staged that draft may be bound to the block, and can
+        // serve it even if the validators that were locked on it are lost.
         let staged_handover = self.answers.handover_of_staged_block(
             |key| intent.accepts_block_loss && self.reachable_nodes.contains_key(key),
             is_valid,
@@ -209,8 +212,9 @@ impl Recovery {
     ) -> Result<(), RecoveryBlocker> {
         let epochs = &cluster.epochs;
 
-        // One Byzantine validator can invent a report that no known authority has signed. So such
-        // reports hold up only a takeover, and only until the operator accepts data loss.
+        // One Byzantine validator can invent a draft or record that no known authority has signed.
+        // So such a report holds up only a takeover from a lost registry, and only until the
+        // operator accepts data loss.
         let heeds_unsigned_reports = intent.take_over && !intent.accepts_block_loss;
 
         for member in Self::sets_to_seal(cluster, intent).flat_map(ValidatorSet::members) {
@@ -249,8 +253,9 @@ impl Recovery {
         (highest > epochs.in_force).then_some(highest)
     }
 
-    /// Directs the new and old validators to stage the current draft. Once enough of them have
-    /// acknowledged it, returns the write that signs the record.
+    /// Directs the new and old validators to stage the current draft of the recovery's record, that
+    /// is, to store it durably. Once enough of them have acknowledged it, returns the write that
+    /// signs the record.
     fn stage(
         &mut self,
         cluster: &RecoveryClusterView<'_>,
@@ -278,9 +283,10 @@ impl Recovery {
             return self.open_ballot(intent, start, reason);
         }
 
-        // If the draft succeeds a planned record, the validators in force differ from the old set,
-        // and stage the draft too. They confirm that the adopted block carries that record, and can
-        // show the draft to a registry that takes over with a store that lacks the record.
+        // The draft's predecessor (`old_set`) may be a planned epoch that is not in force yet. The
+        // validators in force then stage the draft too. They confirm that the block which the
+        // recovery makes final carries that epoch's record, and can show the draft to a later
+        // registry whose store lacks the record.
         let set_in_force = cluster.epochs.set_in_force().unwrap_or(old_set);
         let participants: ReachableKeys = draft
             .record
@@ -306,8 +312,9 @@ impl Recovery {
 
         let staging = staging_progress(&draft.record, old_set, set_in_force, &acknowledgements);
         if staging.is_enough() {
-            // Without a charter, nodes count only the acknowledgements of the old and the new set,
-            // and the record has room for no others.
+            // Nodes count acknowledgements from outside the old and the new set only if the record
+            // has a charter (the owners' rules of governance). Otherwise drop those, because the
+            // limit on a record's acknowledgements does not allow for them.
             if draft.record.charter().is_none() {
                 let new_members = &draft.record.members;
                 let is_new = |key| new_members.iter().any(|member| member.public_key == key);
@@ -333,7 +340,8 @@ impl Recovery {
         let summary = RecoverySummary::Staging { staging, refusals };
         self.set_status(cluster, RecoveryPhase::Staging, &summary);
 
-        // A new ballot makes the draft again, and can then choose among the nodes that are left.
+        // If acknowledgements have stopped arriving, start a new attempt. It builds the draft
+        // again, and can then choose among the nodes that are left.
         let is_stuck = now.saturating_sub(draft.last_progress_at) >= STAGING_TIMEOUT;
         if is_stuck && let Some(start) = self.current_start() {
             return self.open_ballot(intent, start, RecoveryBallotReason::StagingStuck);
@@ -393,8 +401,9 @@ fn reason_to_replace_draft(
     record: &EpochRecord,
     old_set: &ValidatorSet,
 ) -> Option<RecoveryBallotReason> {
-    // After a takeover, the lost registry may have signed this draft, so it may be in force
-    // somewhere. A binding draft cannot be replaced either: its nodes will acknowledge no other.
+    // After a takeover from a lost registry, that registry may have signed this draft, which may
+    // thus be in force somewhere. A binding draft cannot be replaced either: its nodes will
+    // acknowledge no other.
     if intent.take_over || cluster.epochs.is_draft_binding(record) {
         return None;
     }
@@ -408,7 +417,8 @@ fn reason_to_replace_draft(
         return Some(RecoveryBallotReason::MemberRevoked);
     }
 
-    // Check the base again, because a higher certificate may have arrived since the draft was made.
+    // Check again that the draft's base, the block from which the chain continues, loses no final
+    // block. A higher certificate may have arrived since the draft was made.
     if let Some(handover) = &record.handover {
         let base = (record.base_height, handover.base_block_hash);
         if draft::check_base(cluster, intent, old_set.epoch(), base).is_err() {
@@ -436,8 +446,9 @@ fn staging_progress(
         _ => min_survivors(set),
     };
 
-    // Both earlier sets need enough acknowledgements, but `DraftStagingProgress` holds the counts of
-    // only one. Use the set in force as long as it falls short, and then the old set.
+    // The set in force and the draft's predecessor (`old_set`) both need enough acknowledgements,
+    // but the result holds the counts of only one. Report the set in force as long as it falls
+    // short, and then the old set.
     let earlier_set = if count_staged(set_in_force.members()) < needed_from(set_in_force) {
         set_in_force
     } else {

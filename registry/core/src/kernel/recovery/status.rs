@@ -194,8 +194,8 @@ impl Recovery {
             return;
         }
 
-        // The operator has already accepted that a forced recovery has too few survivors, so that
-        // shortage must not hide a shortage of replacements.
+        // A shortage of survivors is normally shown first. In a forced recovery the operator has
+        // already accepted it, so it must not hide a shortage of replacements.
         let lacks_replacements = matches!(
             blocker,
             RecoveryBlocker::Replacements { .. } | RecoveryBlocker::Voting { .. }

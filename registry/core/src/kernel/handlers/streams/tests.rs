@@ -10,7 +10,7 @@ fn start(counter: u64) -> RegistryStart {
 }
 
 #[test]
-fn a_validator_that_lies_at_every_takeover_cannot_exhaust_the_start_counters() {
+fn a_validator_that_overstates_the_registrys_start_count_at_each_takeover_cannot_exhaust_it() {
     for generation in [0, 3] {
         let mut own = start(max_counter_before_generation(generation) + 1);
         for take_over in 0..20 {

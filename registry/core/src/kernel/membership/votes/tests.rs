@@ -292,7 +292,7 @@ fn a_member_is_silent_if_f_plus_one_others_miss_its_votes_and_at_most_f_receive_
 }
 
 #[test]
-fn a_report_that_names_a_member_many_times_counts_once() {
+fn a_report_of_missing_votes_counts_once_even_if_it_names_a_member_many_times() {
     let of = |i| (i, vec![silent(4), silent(4), silent(4), heard(3), heard(2)]);
     let silences = judged(&set(4, QuorumRule::Byzantine), &[of(2)], &BTreeMap::new());
     assert_eq!(numbers(&silences), [0_u8; 0]);
@@ -306,7 +306,7 @@ fn a_report_that_names_a_member_many_times_counts_once() {
 }
 
 #[test]
-fn a_member_stays_silent_until_enough_others_receive_its_votes_again() {
+fn a_member_counts_as_silent_until_enough_others_receive_its_votes_again() {
     let set = set(4, QuorumRule::Byzantine);
     let known = BTreeMap::from([(
         key(4),

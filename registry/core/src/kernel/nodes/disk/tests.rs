@@ -156,7 +156,7 @@ fn the_forecast_is_the_earlier_of_a_full_disk_and_reaching_the_data_limit() {
 }
 
 #[test]
-fn other_programs_on_a_shared_disk_cause_a_warning_only_a_day_ahead() {
+fn a_disk_that_other_programs_fill_causes_a_warning_only_a_day_before_it_is_full() {
     // Steps that other nodes write, if the disk is shared, and steps that all others write. 50 steps fill it in a day.
     let table = [
         ("a disk of its own", None, 9, true),
@@ -176,7 +176,7 @@ fn other_programs_on_a_shared_disk_cause_a_warning_only_a_day_ahead() {
 }
 
 #[test]
-fn a_restarted_registry_has_a_forecast_at_once() {
+fn a_restarted_registry_forecasts_at_once_when_a_disk_will_be_full() {
     let mut disk = Disk::new();
     disk.grow(HOUR);
     disk.trend = DiskTrend::restored(disk.trend.growth());
@@ -185,7 +185,7 @@ fn a_restarted_registry_has_a_forecast_at_once() {
 }
 
 #[test]
-fn the_disk_warning_starts_below_seven_days_and_ends_only_above_nine() {
+fn the_warning_starts_when_the_disk_will_fill_within_seven_days_and_ends_above_nine_days() {
     let mut disk = Disk::new();
     disk.grow(HOUR);
     disk.context.has_bulk_fetching_node = true;

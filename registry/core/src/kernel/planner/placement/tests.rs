@@ -48,7 +48,7 @@ fn best(seats: &[Seat], zones: usize, wanted: usize) -> usize {
 }
 
 #[test]
-fn a_replacement_goes_where_a_validator_was_lost_unless_the_zone_is_silent() {
+fn a_replacement_goes_to_the_lost_validators_zone_unless_no_validator_there_responds() {
     let crashed = || failed(NodeStateReason::CrashLoop);
     let stopped = || {
         failed(NodeStateReason::Stopped {
@@ -83,7 +83,7 @@ fn a_replacement_goes_where_a_validator_was_lost_unless_the_zone_is_silent() {
 
 proptest! {
     #[test]
-    fn validators_spread_evenly_and_given_enough_zones_the_loss_of_one_is_tolerated(
+    fn validators_spread_evenly_so_that_with_enough_zones_a_quorum_survives_the_loss_of_a_zone(
         n in 1..20usize,
         zones in 1..8usize,
     ) {

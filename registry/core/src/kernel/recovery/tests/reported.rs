@@ -27,7 +27,7 @@ fn report(record: &SignedRecord) -> RecoveryAnswer {
 }
 
 #[test]
-fn a_nodes_staged_draft_is_kept_once_it_reports_a_record_that_gives_it_a_seat() {
+fn the_registry_keeps_a_nodes_recovery_draft_only_if_a_reported_record_gives_the_node_a_seat() {
     let (mut world, old) = (lost(4, 2), World::new(4));
     let record = recover(&mut world);
     let mut answers = CollectedAnswers::default();
@@ -69,7 +69,7 @@ fn a_record_that_cannot_be_verified_holds_up_a_recovery_only_if_a_validator_repo
 }
 
 #[test]
-fn a_forced_record_needs_the_consent_of_the_offline_keys() {
+fn a_reported_recovery_record_that_accepts_data_loss_needs_the_approval_of_the_offline_keys() {
     let (mut world, old) = (lost(4, 1), World::new(4));
     world.tick();
     assert_eq!(world.recover(&ACCEPT), Ok(()));
@@ -94,7 +94,7 @@ fn a_forced_record_needs_the_consent_of_the_offline_keys() {
 }
 
 #[test]
-fn a_padded_record_is_not_stored() {
+fn the_registry_does_not_store_a_reported_record_that_is_padded_with_junk_approvals() {
     let (mut record, old) = (recover(&mut lost(4, 2)), World::new(4));
     let junk = Approval::new(
         &CHAIN,
@@ -122,7 +122,7 @@ fn a_padded_record_is_not_stored() {
 }
 
 #[test]
-fn a_new_member_of_the_planned_record_in_a_locked_block_counts_as_a_survivor() {
+fn a_node_that_a_locked_block_adds_to_the_validators_counts_as_a_survivor_of_the_new_set() {
     let mut world = lost(4, 2);
     world.lock_on_record(1, &[1, 7, 3, 4]);
     // Two learners are too few; the planner starts a third for these seats.
@@ -141,7 +141,7 @@ fn a_new_member_of_the_planned_record_in_a_locked_block_counts_as_a_survivor() {
 }
 
 #[test]
-fn recovery_must_be_forced_if_the_planned_set_in_a_locked_block_has_too_few_survivors() {
+fn recovery_must_be_forced_if_a_locked_block_plans_a_validator_set_with_too_few_survivors() {
     let mut world = lost(4, 2);
     world.lock_on_record(1, &[1, 99, 3, 4]);
     world.turn(5, true);
@@ -160,7 +160,7 @@ fn a_record_that_one_survivor_falsely_reports_in_its_locked_block_is_not_stored(
 }
 
 #[test]
-fn the_others_recover_when_the_only_locked_survivor_is_lost_after_its_seal() {
+fn a_recovery_completes_if_the_only_survivor_with_a_locked_block_is_lost_midway() {
     let mut world = lost(7, 4);
     world.lock_on_record(1, &[1, 2, 3, 4, 5, 6, 99]);
     assert!(world.until(100, |world| world.nodes[&1].sealed.is_some()));

@@ -47,7 +47,7 @@ fn the_chain_is_recovered_exactly_when_the_quorum_is_lost_and_enough_validators_
 }
 
 #[test]
-fn a_recovery_survives_a_registry_crash_at_any_write_once_its_intent_is_stored() {
+fn a_recovery_survives_a_registry_crash_at_any_point_after_its_first_write_to_the_store() {
     let mut whole = lost(4, 2);
     assert!(whole.until(120, |world| world.in_force > Epoch(0)));
     assert!(whole.writes >= 4, "{}", whole.writes);
@@ -83,7 +83,7 @@ fn a_recovery_completes_if_a_survivor_fails_at_any_step_and_later_returns() {
 }
 
 #[test]
-fn a_draft_is_replaced_when_one_of_its_new_members_is_revoked() {
+fn a_recovery_chooses_another_new_validator_if_one_in_its_unsigned_draft_is_revoked() {
     let mut world = lost(4, 2);
     assert!(world.until(120, |world| world.nodes[&7].staged.is_some()));
     assert!(world.records.is_empty(), "nothing is signed yet");
@@ -96,7 +96,7 @@ fn a_draft_is_replaced_when_one_of_its_new_members_is_revoked() {
 }
 
 #[test]
-fn nodes_that_accepted_the_registry_as_learners_count_towards_a_second_recovery() {
+fn validators_that_joined_in_one_recovery_count_as_survivors_in_the_next() {
     let mut world = lost(4, 2);
     assert!(world.until(120, |world| world.in_force > Epoch(0)));
     let first = world.in_force;
@@ -113,7 +113,7 @@ fn nodes_that_accepted_the_registry_as_learners_count_towards_a_second_recovery(
 }
 
 #[test]
-fn a_returning_quorum_cancels_the_recovery_and_a_sealed_member_gets_a_new_epoch() {
+fn a_returning_quorum_cancels_a_recovery_and_a_new_epoch_lets_stopped_voters_vote_again() {
     // Before the seal nothing happened.
     let mut world = lost(4, 2);
     assert!(world.until(120, |world| world.memory.ballot_state.intent.is_some()));
@@ -162,7 +162,7 @@ fn the_registry_introduces_itself_again_to_nodes_whose_answer_was_lost() {
 }
 
 #[test]
-fn a_report_of_an_undecided_height_is_shown_until_the_block_arrives_or_it_expires() {
+fn the_status_shows_a_reported_stall_only_while_the_block_is_missing_and_the_report_is_recent() {
     let mut world = World::new(4);
     // All are at height 9.
     for (height, shown) in [(9, false), (10, true), (9, true)] {
@@ -179,7 +179,7 @@ fn a_report_of_an_undecided_height_is_shown_until_the_block_arrives_or_it_expire
 }
 
 #[test]
-fn an_outdated_copy_of_the_store_is_refused_and_opens_no_recovery() {
+fn validators_refuse_a_registry_on_an_outdated_store_so_it_starts_no_recovery() {
     let mut world = lost(4, 2);
     let copy = world.memory.clone();
     world.restart(8);
@@ -245,7 +245,7 @@ fn accepting_data_loss_is_refused_unless_too_few_validators_survive() {
 }
 
 #[test]
-fn byzantine_trust_needs_a_full_quorum_of_survivors_with_3f_plus_1_validators() {
+fn with_3f_plus_1_validators_a_recovery_that_tolerates_liars_needs_a_quorum_of_survivors() {
     let never: Vec<usize> = (1..=10)
         .filter(|n| {
             FaultModel::Byzantine.required_survivors(QuorumRule::Byzantine, *n)
@@ -256,7 +256,7 @@ fn byzantine_trust_needs_a_full_quorum_of_survivors_with_3f_plus_1_validators() 
 }
 
 #[test]
-fn the_block_of_the_latest_lock_is_adopted() {
+fn a_recovery_finalises_the_block_that_a_survivor_locked_in_the_latest_round() {
     let (early, late) = (Hash([1; 32]), Hash([2; 32]));
     let mut world = lost(4, 2);
     world.lock(1, 0, early);
@@ -272,7 +272,7 @@ fn the_block_of_the_latest_lock_is_adopted() {
 }
 
 #[test]
-fn byzantine_trust_needs_more_survivors_unless_the_operator_waives_the_margin() {
+fn a_recovery_that_tolerates_liars_needs_extra_survivors_unless_the_operator_waives_them() {
     for (s, by_itself) in [(2, false), (3, true)] {
         let mut world = lost(5, s);
         world.trust = FaultModel::Byzantine;
@@ -295,7 +295,7 @@ fn byzantine_trust_needs_more_survivors_unless_the_operator_waives_the_margin() 
 }
 
 #[test]
-fn a_cloned_store_that_fewer_than_a_quorum_have_accepted_opens_no_recovery() {
+fn a_registry_on_a_cloned_store_starts_no_recovery_if_no_quorum_has_accepted_it() {
     let mut world = lost(4, 2);
     let original = world.memory.clone();
     world.restart(9);
@@ -311,7 +311,7 @@ fn a_cloned_store_that_fewer_than_a_quorum_have_accepted_opens_no_recovery() {
 }
 
 #[test]
-fn a_lease_shows_which_store_is_the_newest() {
+fn the_lease_lets_a_restarted_registry_recover_the_chain_and_exposes_an_older_store_copy() {
     let mut world = lost(4, 2);
     let (set, copy) = (world.set(), world.memory.clone());
     // A quorum has met this start.
@@ -331,7 +331,7 @@ fn a_lease_shows_which_store_is_the_newest() {
 
 /// A registry was lost with its store before any validator met it, or the lease is from another chain.
 #[test]
-fn an_unknown_ballot_in_the_lease_is_shown_while_a_quorum_lives() {
+fn the_status_warns_of_a_newer_store_if_the_lease_names_an_unknown_recovery_attempt() {
     let unknown = Some(Ballot {
         start: RegistryStart {
             start_number: 9,
@@ -372,7 +372,7 @@ fn the_status_reports_that_nobody_answers_when_all_validators_are_lost() {
 }
 
 #[test]
-fn a_takeover_reuses_the_draft_that_the_lost_registry_had_staged() {
+fn a_registry_that_takes_over_reuses_the_recovery_draft_that_the_lost_one_left_on_the_nodes() {
     let word = RecoverRequest {
         take_over: true,
         ..RecoverRequest::default()
@@ -416,7 +416,7 @@ fn a_takeover_reuses_the_draft_that_the_lost_registry_had_staged() {
 }
 
 #[test]
-fn a_ballot_discovered_after_a_takeover_is_shown_and_needs_another_takeover() {
+fn the_operator_must_repeat_a_takeover_if_another_registrys_recovery_attempt_appears_later() {
     let word = RecoverRequest {
         take_over: true,
         ..RecoverRequest::default()
@@ -451,7 +451,7 @@ fn a_ballot_discovered_after_a_takeover_is_shown_and_needs_another_takeover() {
 }
 
 #[test]
-fn the_number_of_a_record_is_above_every_sealed_epoch() {
+fn a_recovery_numbers_its_epoch_above_every_epoch_in_which_a_survivor_has_stopped_voting() {
     let mut world = lost(4, 2);
     // It sealed a planned epoch whose record went with another store.
     world.nodes.get_mut(&1).unwrap().sealed = Some(Epoch(5));
@@ -477,7 +477,7 @@ fn observers_that_never_answer_hold_up_no_recovery() {
 }
 
 #[test]
-fn accepted_data_loss_keeps_a_staged_block_whose_lock_is_lost() {
+fn a_forced_recovery_keeps_the_block_of_an_earlier_draft_after_its_lock_holder_is_lost() {
     let (mut world, block) = (lost(4, 2), Hash([2; 32]));
     let copy = World::new(4).memory;
     world.lock(2, 0, block);
@@ -498,7 +498,7 @@ fn accepted_data_loss_keeps_a_staged_block_whose_lock_is_lost() {
 }
 
 #[test]
-fn only_the_genesis_block_needs_no_certificate() {
+fn a_survivor_that_reports_a_head_other_than_the_genesis_block_must_supply_a_certificate() {
     const ORIGIN: u64 = 5 << 32;
     let world = World::new(4);
     let epochs = KnownEpochs {

@@ -123,7 +123,7 @@ fn a_takeover_is_refused_until_a_quorum_of_the_planned_epoch_answers_too() {
 }
 
 #[test]
-fn accepting_data_loss_replaces_a_staged_draft_that_a_takeover_cannot_complete() {
+fn accepting_data_loss_replaces_a_lost_registrys_recovery_draft_whose_members_are_gone() {
     let (mut world, _) = restored();
     for seed in [7, 8] {
         world.turn(seed, true);
@@ -140,7 +140,7 @@ fn accepting_data_loss_replaces_a_staged_draft_that_a_takeover_cannot_complete()
 }
 
 #[test]
-fn a_takeover_ends_without_a_recovery_record_if_an_unsealed_quorum_returns() {
+fn a_takeover_ends_without_a_recovery_record_if_a_quorum_that_can_still_vote_returns() {
     let (mut world, _) = restored();
     world.tick();
     assert_eq!(world.recover(&TAKE_OVER), Ok(()));
@@ -155,7 +155,7 @@ fn a_takeover_ends_without_a_recovery_record_if_an_unsealed_quorum_returns() {
 }
 
 #[test]
-fn an_unverifiable_staged_draft_blocks_a_takeover_until_data_loss_is_accepted() {
+fn a_nodes_unverifiable_recovery_draft_blocks_a_takeover_until_data_loss_is_accepted() {
     let (mut world, _) = restored();
     // It succeeds a planned record that was lost with the store.
     let staged = world.nodes.get_mut(&2).unwrap().staged.as_mut().unwrap();
