@@ -325,11 +325,13 @@ impl GenesisAuthorities {
 
         let charter = owners.and_then(|owners| owners.charter.as_ref());
         let Some((owners, charter)) = owners.zip(charter) else {
-            // Without a charter, only offline keys can appoint an authority.
+            // Owners can appoint an authority only under a charter, their rules on the chain.
+            // Without a charter, the approval of the offline keys decides alone.
             return authority.generation > 0 && offline_approval() == Some(true);
         };
 
-        // An anchored appointment stays valid even if the owners who signed it have been replaced.
+        // The charter already records ("anchors") this authority, so its appointment stays valid
+        // even if the owners who signed it have been replaced.
         if charter.anchored_authority == Some(authority) {
             return true;
         }
@@ -354,8 +356,9 @@ impl GenesisAuthorities {
         let appointment = signed.appointment.as_deref();
         let authority = self.appointed_authority(chain, owners, appointment)?;
 
-        // A record with a charter must anchor its own signer. Recovery and forced records are
-        // exempt, so that a newly appointed authority can sign the draft of the previous one.
+        // If the record has a charter (the owners' rules), that charter must record ("anchor") the
+        // appointment of the record's signer. Recovery and forced records are exempt, so that a
+        // newly appointed authority can sign a record that the previous authority drafted.
         let began_as_draft = matches!(
             signed.record.kind,
             RecordKind::Recovery | RecordKind::Forced
@@ -374,8 +377,9 @@ impl GenesisAuthorities {
     /// Returns the authority that signed a record like [`Self::signer`], but finds the owners in
     /// `sets`.
     ///
-    /// If the record adopts a block that changes the owners, an appointment by either the old or
-    /// the new owners is valid, because the survivors may know only one of the two.
+    /// A recovery record may adopt a block, that is, make it final. If that block changes the
+    /// owners, an appointment by either the old or the new owners is valid, because the surviving
+    /// validators may know only one of the two groups.
     pub fn signer_among(
         &self,
         chain: &ChainRef,
@@ -394,15 +398,16 @@ impl GenesisAuthorities {
             return Some(authority);
         }
 
-        // Try the owners from before the adopted block.
+        // Try the owners who were in force before the block that the record makes final.
         let old_set = voters_of_adopted_block(chain, sets, record)?;
         if let Some(authority) = self.signer(chain, old_set.ownership(), signed) {
             return Some(authority);
         }
 
-        // Try the owners from after the adopted block, which the record itself names. Anybody can
-        // write owners into a record, so old validators must vouch for them: a validator
-        // acknowledges a draft only after it has compared these owners with the block's.
+        // Try the owners who are in force after that block, which the record itself names. Anybody
+        // can write owners into a record, so old validators must vouch for them. Their
+        // acknowledgements do that: a validator signs one only after it has compared the record's
+        // owners with the block's.
         let acknowledgement_count = count_acknowledgements(chain, signed, old_set);
         let is_vouched_for = match record.kind {
             RecordKind::Forced => {
@@ -453,8 +458,9 @@ impl GenesisAuthorities {
         self.all_approve(chain, lost, &decision, approvals)
     }
 
-    /// Returns whether the holders of the offline keys and the owners, where there are any, let a
-    /// site in the epoch of `in_force` give up a later timeline in its archive.
+    /// Returns whether the holders of the offline keys and the owners, where there are any, have
+    /// approved giving up ("disowning") `timeline`. That is a branch of the chain which the backup
+    /// archive holds, and which is later than the epoch of `in_force`.
     pub fn accepts_disown(
         &self,
         chain: &ChainRef,
@@ -467,8 +473,8 @@ impl GenesisAuthorities {
             disowned_timeline: timeline,
         };
 
-        // Consent to data loss is accepted too. It is the only form that release 0.6 has, and
-        // programs written for that release still send it.
+        // The same signers' consent to data loss counts as this approval too. Release 0.6 has no
+        // other form of approval, and programs written for that release still send that consent.
         self.all_approve(chain, in_force, &decision, approvals)
             || self.accepts_loss(chain, in_force, approvals)
     }
@@ -514,8 +520,8 @@ impl GenesisAuthorities {
             missing_signers.remove(&approval.key);
         }
 
-        // A signer is removed even if its approval is invalid, so that a long list from a peer
-        // costs at most one signature check per possible signer.
+        // A key leaves `missing_signers` even if its approval then fails to verify, so that a long
+        // list from a peer costs at most one signature check per possible signer.
         let hash = signed.record.hash(chain);
         offered
             .iter()
@@ -582,7 +588,7 @@ mod tests {
     }
 
     #[test]
-    fn a_decision_needs_as_many_holders_as_the_threshold() {
+    fn a_decision_needs_approvals_from_the_threshold_number_of_offline_keys() {
         let offline = offline(&[1, 2, 3], 2);
         let approved =
             |seeds: &[u8]| offline.have_approved(&CHAIN, &DECISION, &approvals(&DECISION, seeds));

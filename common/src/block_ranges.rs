@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn sets_are_collected_into_their_union() {
+    fn collecting_several_sets_of_block_ranges_yields_their_union() {
         let blocks = |(first, last)| BlockRanges::of(Height(first), Height(last));
         let sets = [(20, 30), (1, 5), (9, 8), (4, 7), (8, 9), (22, 25)].map(blocks);
 

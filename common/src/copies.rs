@@ -53,7 +53,8 @@ impl<H> BlockCopies<H> {
 
     /// Returns those of `blocks` that have fewer than `needed` copies.
     pub fn under_replicated(&self, blocks: &BlockRanges, needed: usize) -> BlockRanges {
-        // `at_least[n]` are the blocks of which the holders so far have n or more copies.
+        // `at_least[n]` holds the blocks that have n or more copies among the holders visited so
+        // far.
         let mut at_least = vec![BlockRanges::default(); needed + 1];
         at_least[0] = blocks.clone();
         for (_, held) in &self.holders {
@@ -126,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn queries_agree_with_counting_the_copies_of_each_block() {
+    fn range_queries_about_block_copies_match_a_naive_count_for_each_block() {
         for masks in 0..1 << 12 {
             let held = [masks, masks >> 4, masks >> 8].map(subset);
             let copies: BlockCopies<usize> = held.iter().cloned().enumerate().collect();
@@ -153,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn holders_are_found_by_having_all_or_any_of_the_given_blocks() {
+    fn nodes_can_be_looked_up_by_whether_they_hold_all_or_any_of_the_given_blocks() {
         let copies = BlockCopies::from_iter([("old", blocks(1, 5)), ("new", blocks(4, 9))]);
 
         assert!(copies.holders_of_all(&blocks(3, 5)).eq(&["old"]));

@@ -253,8 +253,8 @@ impl ForkSchedule {
         height: Height,
         genesis_fork: Fork,
     ) -> Result<Self, ForkChangeFault> {
-        // The result must list only forks that records activated. Prague, the oldest fork, stands
-        // in for `genesis_fork` here, so that it does not raise `in_force`.
+        // The returned schedule must list only forks that epoch records activated. So pass Prague,
+        // the oldest fork, instead of `genesis_fork`, which would end up in `current.in_force`.
         let current = self.as_of(height, Fork::PRAGUE);
 
         let next = match change {
@@ -269,7 +269,8 @@ impl ForkSchedule {
                     return Err(ForkChangeFault::Scheduled(pending));
                 }
 
-                // A fork is activated either by a time in the genesis or by a record, never both.
+                // Refuse a fork that is already in force, or that the genesis names: a fork is
+                // activated either by a time in the genesis or by a record, never by both.
                 let newest_fork = current.in_force.max(genesis_fork);
                 if activation.fork <= newest_fork {
                     return Err(ForkChangeFault::InForce {

@@ -80,8 +80,10 @@ impl Frontier {
         }
     }
 
-    /// Compares a copy with this frontier. The timeline and the epoch take precedence over the
-    /// height, because a chain continues from a lower block after accepted data loss.
+    /// Returns how far `copy`, the position of some copy of the chain, is behind this frontier, the
+    /// highest position that the chain is proven to have reached. The timeline (the branch of the
+    /// chain) and the epoch take precedence over the height, because a chain continues from a lower
+    /// block after accepted data loss.
     pub fn compare(&self, copy: &Self) -> FrontierGap {
         // If either timeline is unknown, the two cannot be taken to be the same.
         let is_same_timeline = match self.timeline.zip(copy.timeline) {
@@ -91,7 +93,8 @@ impl Frontier {
             None => false,
         };
 
-        // A timeline, and so also an epoch, has only one block at each height.
+        // A timeline has only one block at each height, and so has an epoch. Two hashes at one
+        // height of the same timeline or epoch therefore mean a fork.
         let hashes_differ = self
             .hash
             .zip(copy.hash)
@@ -102,8 +105,8 @@ impl Frontier {
         }
 
         match copy.epoch.cmp(&self.epoch) {
-            // Within a timeline, a later epoch includes every block of the earlier ones. So the
-            // later epoch cannot be at the lower height.
+            // Within a timeline, a later epoch includes every block of the earlier ones. So if the
+            // side with the later epoch has the lower height, the two have forked.
             Ordering::Greater if is_same_timeline && copy.height < self.height => FrontierGap::Fork,
             Ordering::Less if is_same_timeline && copy.height > self.height => FrontierGap::Fork,
             Ordering::Greater => FrontierGap::None,

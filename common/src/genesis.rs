@@ -447,7 +447,8 @@ impl GenesisDocument {
     /// # Errors
     /// When the chain id or the `axolotl` object is missing or wrong.
     pub fn from_value(value: Value) -> Result<Self, GenesisError> {
-        // Release 0.1 accepted any number, and the chains that it started must keep running.
+        // Release 0.1 did not check the numbers in a genesis. Skip the check for a genesis of that
+        // release, because its chain must keep running.
         if !is_legacy(&value["axolotl"]) {
             check_numbers(&value)?;
         }
@@ -623,7 +624,8 @@ impl AxolotlGenesis {
     /// Returns how long validators must have known of a change of the validator set before they
     /// vote for it.
     pub fn change_delay(&self) -> Duration {
-        // Without offline keys, nobody could stop a change during the delay.
+        // The delay gives the holders of offline keys time to stop a change. Without such keys it
+        // would serve no purpose.
         if self.offline_keys.is_none() {
             return Duration::ZERO;
         }
@@ -678,7 +680,8 @@ impl AxolotlGenesis {
             ));
         }
 
-        // The veto must not expire on a healthy chain, or its validators would agree to seal.
+        // A validator refuses to seal (to stop voting for a recovery) for a veto period after the
+        // last sign that the chain is alive. That period must not run out on a healthy chain.
         if timing.exit_veto_ms.is_some_and(|veto| veto < MIN_VETO_MS) {
             let fault = GenesisFieldFault::ExitVetoTooShort;
             return Err(field_error("axolotl.timing.exitVetoMs", fault));
@@ -691,7 +694,8 @@ impl AxolotlGenesis {
             return Err(field_error("axolotl.timing.emptyBlockIntervalMs", fault));
         }
 
-        // A busy chain must not make blocks more rarely than an idle one.
+        // The pause between the blocks of a busy chain must not exceed the interval between the
+        // empty blocks of an idle chain.
         if timing.max_pause_ms() > timing.empty_block_interval_ms {
             let field_that_sets_pause = if timing.min_block_interval_ms == 0 {
                 "axolotl.timing.batchTimeoutMs"
@@ -721,7 +725,8 @@ impl AxolotlGenesis {
                 GenesisFieldFault::Owners(why),
             ));
         }
-        // The fault model is stored in the owners' charter, so it cannot exist without owners.
+        // The fault model is stored in the charter, the owners' rules on the chain. So a genesis
+        // that sets a fault model must have owners.
         if self.fault_model.is_some() && self.owners.is_empty() {
             return Err(field_error("axolotl.owners", GenesisFieldFault::Missing));
         }

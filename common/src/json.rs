@@ -54,7 +54,7 @@ pub fn from_slice<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, serde_jso
 /// # Errors
 /// When the text has a reserved key, or is not JSON.
 pub fn dense_value(text: &[u8]) -> Result<Value, serde_json::Error> {
-    // Only the check for reserved keys matters here, not the estimate itself.
+    // This is called only because it fails on a key that `serde_json` reserves.
     estimate_memory(text)?;
     serde_json::from_slice(text)
 }
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn json_with_too_many_values_per_byte_is_refused_but_votes_and_accounts_are_not() {
+    fn json_with_too_many_values_per_byte_is_refused_but_realistic_vote_and_account_lists_parse() {
         let parse = |text: &[u8]| from_slice::<Value>(text).map(drop);
         assert!(parse(&list("0", 4_000)).is_ok(), "it is short");
         for dense in ["0", "{}", r#"{"":0}"#, r#"{"a":{"b":0}}"#] {

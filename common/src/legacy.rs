@@ -40,8 +40,9 @@ fn decode_ending_in_record<T: BorshDeserialize>(
         Err(error) => error,
     };
 
-    // Accept the padded bytes only if the padding was decoded as the two missing fields. It could
-    // otherwise complete a truncated signature in a damaged value of the current encoding.
+    // Retry with the padding appended. Accept the result only if the padding became an empty
+    // `appointment` and empty `approvals`, the fields that the legacy encoding lacks. Otherwise the
+    // padding may have completed a truncated signature in a damaged value of the current encoding.
     let is_legacy =
         |signed: &SignedRecord| signed.appointment.is_none() && signed.approvals.is_empty();
     let padded = [bytes, &MISSING_FIELDS].concat();

@@ -27,16 +27,19 @@ impl UnanchoredAppointment {
             .is_some_and(|charter| charter.anchored_authority == Some(self.authority))
     }
 
-    /// Returns whether the appointment has lapsed at a node with these validators.
-    /// `certified_epoch` is the epoch of the commit certificate of the node's head, if it has one.
+    /// Returns whether this appointment of an authority has lapsed, because the owners who made it
+    /// were replaced before the chain recorded ("anchored") it. `validators` are those in force at
+    /// the node. `certified_epoch` is the epoch of the commit certificate of the node's head, if
+    /// any.
     pub fn has_lapsed(&self, validators: &ValidatorSet, certified_epoch: Option<Epoch>) -> bool {
         let Some(charter) = validators.charter() else {
             return false;
         };
         let have_owners_changed = charter.owner_set_epoch > self.owner_set_epoch;
 
-        // The record that names the new owners is not enough: the appointed registry may still be
-        // recovering the block that carries it. Their validators must have decided a block.
+        // A record that names new owners is not enough, because the appointed registry may still be
+        // running a recovery that makes the record's block final. The appointment lapses only once
+        // a block has been decided in an epoch of the new owners.
         let has_block_of_new_owners = certified_epoch >= Some(charter.owner_set_epoch);
 
         have_owners_changed
@@ -57,9 +60,11 @@ pub struct AuthorityMandate {
 }
 
 impl AuthorityMandate {
-    /// Returns the mandate of an authority that is appointed under these validators.
+    /// Returns the mandate, a node's note of which authority it obeys, for an authority that is
+    /// appointed while these validators are in force.
     pub fn of(authority: Authority, validators: &ValidatorSet) -> Self {
-        // Only a generation above the one that the charter anchors can lapse.
+        // An appointment whose generation is newer than the one in the owners' charter is not yet
+        // recorded on the chain. Remember its owners, because it lapses if they are replaced first.
         let unanchored = validators
             .charter()
             .filter(|charter| charter.generation() < authority.generation)

@@ -344,8 +344,10 @@ impl SignedRecord {
         };
         let max_approvals = max_node_approvals + max_owner_approvals + MAX_OFFLINE_KEYS;
 
-        // The old and the new set acknowledge a recovery, and they have the same size. Under a
-        // charter, the validators that voted on an adopted block may have to acknowledge it too.
+        // Only a record that takes effect between blocks has acknowledgements. They come from the
+        // old and the new validators, two sets of equal size. If the record has an owners' charter,
+        // a third set may have to sign: the validators that voted on a block which the record makes
+        // final.
         let max_acknowledgements = if !record.kind.takes_effect_between_blocks() {
             0
         } else if record.charter().is_none() {

@@ -336,7 +336,8 @@ impl Ownership {
             node_revocations: revoked,
         } in &self.owners
         {
-            // Borsh decodes any string as a name, so the syntax of the name is checked here.
+            // A name that was decoded by Borsh has not been validated, so check its syntax here. It
+            // is the same as that of a node id.
             if name.0.as_str().parse::<NodeId>().is_err() {
                 return Err(OwnerFault::Name);
             }

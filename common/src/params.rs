@@ -199,7 +199,8 @@ impl ChainParams {
         };
         let mut entries = full_update.entries();
 
-        // An update cannot express that a switch is off, so the switches are formatted here.
+        // A `ParamsUpdate` can only turn these two settings on, and has no way to say "off". So
+        // they are formatted here.
         let on_or_off = |is_on| if is_on { "on" } else { "off" }.to_owned();
         entries.push((Param::Permissions, on_or_off(self.requires_account_roles)));
         entries.push((Param::ShortSignatures, on_or_off(self.short_signatures)));

@@ -72,8 +72,9 @@ pub fn approvers(
 ) -> Vec<String> {
     let record = &signed.record;
     let decision = match record.kind {
-        // The approvers of a forced recovery do not sign the record. They accept data loss in the
-        // epoch that governs the survivor with the highest head.
+        // The approvers of a forced recovery sign no record, but their consent to data loss in the
+        // lost epoch. Take that epoch from the statement of the surviving validator with the
+        // highest head: it is the epoch that votes on the block above that head.
         RecordKind::Forced => {
             let highest_survivor = record
                 .handover
@@ -104,8 +105,8 @@ pub fn appointment_approvers(
     set: &ValidatorSet,
     appointment: &Appointment,
 ) -> Vec<String> {
-    // Under a charter, the owners sign a different decision than the holders of offline keys: it
-    // also identifies the set of owners that makes the appointment.
+    // If the chain has a charter (the owners' rules), owners and holders of offline keys sign
+    // different messages: the owners' message also identifies their own set of owners.
     let offline_decision = appointment.decision();
     let owners_decision = match set.charter() {
         Some(charter) => appointment.decision_of_owners(charter),

@@ -46,8 +46,9 @@ impl HashedPrefix {
             .saturating_add(self.partial_block.len() as u64)
     }
 
-    /// Returns the hash of the text that consists of this beginning and `end`. Returns `None` if no
-    /// text can have this beginning, which is possible because it may come from another machine.
+    /// Returns the hash of the text that consists of this prefix and `end`. Returns `None` if the
+    /// prefix's fields are inconsistent, which is possible because it may come from another
+    /// machine.
     pub fn hash_with(&self, end: &[u8]) -> Option<Hash> {
         let has_complete_blocks = self.hashed_bytes.is_multiple_of(BLOCK_BYTES as u64);
         // `finish` computes the length in bits, which must not overflow.

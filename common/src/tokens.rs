@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_is_valid_only_for_its_token_request_and_registry() {
+    fn a_proof_of_holding_a_token_is_valid_only_for_the_same_token_and_request_and_registry() {
         let registry = TokenDerivationKey::derive(&KeyPair::from_seed(&[9; 32]));
         let id = TokenId::Instance(NodeId::numbered(5));
         let line = registry.token(id.clone()).reveal();

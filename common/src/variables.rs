@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn variables_that_nothing_reads_are_reported() {
+    fn environment_variables_that_no_setting_reads_are_reported() {
         let names = [
             "PATH",
             "AXOLOTL_TYPO",

@@ -10,7 +10,7 @@ fn at(timeline: Option<u64>, epoch: u64, height: u64, hash: u8) -> Frontier {
 }
 
 #[test]
-fn a_chain_copy_is_compared_with_the_frontier_by_timeline_epoch_height_and_hash() {
+fn a_chain_copy_is_compared_with_the_highest_proven_position_by_timeline_epoch_height_and_hash() {
     let frontier = at(Some(2), 5, 100, 1);
     for (copy, expected) in [
         (at(Some(2), 5, 100, 1), FrontierGap::None),

@@ -242,7 +242,8 @@ impl GenesisTemplate {
             return GenesisDocument::from_value(document);
         };
 
-        // The accounts are in a file, so the hash resumes from the state of SHA-256 after them.
+        // The accounts are in a file, and so are missing from `document`. They come first in the
+        // hashed text, so the genesis hash continues from the SHA-256 state saved after them.
         check_numbers(&document)?;
         let hash = genesis_hash(accounts, &document)
             .ok_or(field_error("alloc", GenesisFieldFault::AllocNotFirst))?;
@@ -313,8 +314,8 @@ impl GenesisTemplate {
             );
         }
 
-        // Accounts in a file are compared by hash: together with the chain's other fields, the same
-        // accounts yield the chain's genesis hash.
+        // If the template's accounts are in a file, only their SHA-256 state is at hand. Continuing
+        // it with the chain's other fields yields the chain's genesis hash if the accounts match.
         if let Some(accounts) = &self.accounts_hash_state
             && genesis_hash(accounts, chain.value()) != Some(chain.hash())
         {
@@ -412,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_matches_its_chain_however_it_spells_recipient_and_reward() {
+    fn a_template_matches_its_genesis_in_any_notation_of_the_fee_recipient_and_block_reward() {
         let axolotl = json!({ "feeRecipient": DEV_ACCOUNTS[0], "blockReward": "0x10", "maxCodeBytes": 49_152 });
         let text = json!({ "config": { "chainId": 5 }, "axolotl": axolotl }).to_string();
         let template = GenesisTemplate::parse(text.as_bytes()).unwrap();
@@ -491,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_chain_has_an_exit_veto_unless_its_template_sets_it_to_null() {
+    fn a_new_genesis_gets_a_default_exit_veto_ms_unless_the_template_sets_it_to_null() {
         for (timing, expected) in [
             (json!({}), Some(json!(3_000))),
             (json!({ "exitVetoMs": 9_000 }), Some(json!(9_000))),

@@ -77,7 +77,7 @@ fn an_invalid_genesis_value_is_refused_with_the_name_of_its_field() {
 }
 
 #[test]
-fn only_a_legacy_genesis_may_name_the_unused_offline_key() {
+fn the_obsolete_offline_key_field_is_accepted_only_in_a_genesis_of_the_first_release() {
     let mut value = dev_genesis(&sample(), 1);
     value["axolotl"]["offlineKey"] = PublicKey([7; 32]).to_string().into();
     assert!(GenesisDocument::from_value(value.clone()).is_err());
@@ -91,7 +91,7 @@ fn only_a_legacy_genesis_may_name_the_unused_offline_key() {
 }
 
 #[test]
-fn heartbeats_are_enabled_only_by_an_exit_veto_or_by_rare_empty_blocks() {
+fn heartbeats_are_enabled_only_if_exit_veto_ms_is_set_or_the_empty_block_interval_is_long() {
     use serde_json::json;
     let heartbeats = |timing: &Value| {
         let mut value = dev_genesis(&sample(), 1);

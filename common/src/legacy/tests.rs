@@ -32,7 +32,7 @@ fn records_and_proofs_decode_from_the_legacy_and_the_current_encoding() {
 }
 
 #[test]
-fn legacy_padding_does_not_make_a_truncated_approval_decode() {
+fn a_record_with_a_truncated_approval_is_not_mistaken_for_the_legacy_encoding() {
     let mut signed = signed();
     signed.approvals.push(Approval {
         key: PublicKey([3; 32]),

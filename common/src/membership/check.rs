@@ -163,9 +163,9 @@ pub fn check_planned(
     Ok(check_consent(chain, validators, signed)?)
 }
 
-/// Checks a pending record like [`check_planned`], but without the rules of the owners. A pending
-/// record may still lack their approvals, and has too many other signatures to verify them again at
-/// each height.
+/// Checks a pending record, one that no block carries yet, like [`check_planned`] but without the
+/// rules about owners. Such a record may still lack the owners' approvals. It is also checked at
+/// each height, and verifying the owners' other signatures that often would cost too much.
 ///
 /// # Errors
 /// The first fault found.

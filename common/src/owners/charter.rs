@@ -105,7 +105,8 @@ pub fn complete_charter(
     }
 }
 
-/// Checks a record's charter against that of its predecessor.
+/// Checks the charter in `record` against the charter of the preceding epoch. A charter holds the
+/// owners' rules: the appointed ("anchored") authority, the fault model and the barred node keys.
 ///
 /// That the anchored authority is the record's signer is checked elsewhere, by
 /// [`GenesisAuthorities::signer`](crate::GenesisAuthorities::signer).
@@ -125,8 +126,8 @@ pub(super) fn check_charter(
 
     let is_allowed_for_kind = match record.kind {
         RecordKind::Planned | RecordKind::Restart => true,
-        // A newly appointed registry must be able to finish the recovery that its predecessor
-        // drafted. So a recovery record does not anchor its signer, and copies the charter.
+        // A recovery must copy the charter unchanged. If it named its own signer there, a newly
+        // appointed registry could not finish a recovery that the previous registry drafted.
         RecordKind::Recovery | RecordKind::Forced => old_charter == Some(new_charter),
         _ => old.and_then(owner_controlled_terms) == owner_controlled_terms(new),
     };
@@ -138,7 +139,8 @@ pub(super) fn check_charter(
         return Err(OwnerFault::Charter);
     }
 
-    // The anchored generation never falls, or a replaced authority could regain control.
+    // Each appointment of an authority has a higher generation. If the charter's generation could
+    // fall, a replaced authority could take control again.
     if new_charter.generation() < old_charter.map_or(0, OwnersCharter::generation) {
         return Err(OwnerFault::Charter);
     }

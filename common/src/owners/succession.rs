@@ -163,7 +163,8 @@ fn check_seats(
     for (position, (member, seat)) in record.members.iter().zip(&new.seats).enumerate() {
         let node = member.node_id.clone();
 
-        // A vacant seat needs no endorsement, so its member must have a key that nobody holds.
+        // No owner has to endorse the member in a vacant seat. So that member must be a
+        // placeholder, with a key that nobody holds, or a real node could get in unendorsed.
         if seat.tenure == SeatEntitlement::Vacant {
             let is_placeholder = was_vacant(old, member, seat)
                 || *member == placeholder(&record.predecessor_hash, position);
@@ -260,8 +261,9 @@ fn check_revocations(
 /// Returns whether `owner` keeps its earlier revocations and adds only valid ones. `old_owner` is
 /// the owner with the same key in the old epoch, if there is one.
 fn has_valid_revocations(chain: &ChainRef, old_owner: Option<&Owner>, owner: &Owner) -> bool {
-    // A new owner key has endorsed nothing, so it starts without revocations. Otherwise a record
-    // with invented owners could make every validator verify thousands of signatures.
+    // A new owner key has admitted no node that it could revoke, so its list must be empty.
+    // Otherwise a record with invented owners could make every validator verify thousands of
+    // signatures.
     let Some(old_owner) = old_owner else {
         return owner.node_revocations.is_empty();
     };
@@ -307,8 +309,9 @@ pub fn deciding_owners<'a>(
     };
     let needs_approval = match record.kind {
         RecordKind::Recovery | RecordKind::Forced => false,
-        // Unlike other parameter records, a withdrawal needs no approval by itself: it changes
-        // nothing, and owners who reject a proposal would not gather to approve its withdrawal.
+        // Withdrawing a proposal changes nothing, and owners who reject the proposal would not
+        // gather to approve the withdrawal. So like a planned record, it needs approval only if it
+        // also changes the owners' shares or rules, or leaves another seat vacant.
         RecordKind::Planned | RecordKind::Params(ParamsChange::Withdraw) => {
             let mut seats = record.members.iter().zip(&new_owners.seats);
             old_owners.shares() != new_owners.shares()

@@ -235,7 +235,7 @@ fn vacant_seats_must_hold_placeholders_and_leave_enough_validators_for_a_quorum(
 }
 
 #[test]
-fn a_forged_duplicate_or_dropped_revocation_is_refused() {
+fn a_record_that_forges_duplicates_or_drops_an_owners_revocation_of_a_node_is_refused() {
     let old = genesis();
     let refused = Err(OwnerFault::Revocations { owner: name(2) });
     let revoke = |signer| Revocation::new(&CHAIN, key(5).public(), &owner_key(signer));
@@ -332,7 +332,7 @@ impl AdoptedBlockExecution for NoLedger {
 }
 
 #[test]
-fn a_restart_needs_endorsements_and_the_owners_approval() {
+fn a_chain_restart_needs_the_owners_to_approve_it_and_to_endorse_its_validators() {
     let validators = std::sync::Arc::new(set(&genesis()));
     let base = (Height(7), Hash([1; 32]));
     let placed = |head, signed: &SignedRecord| {
@@ -370,7 +370,7 @@ fn a_restart_needs_endorsements_and_the_owners_approval() {
 }
 
 #[test]
-fn a_forced_record_based_on_an_epoch_before_ownership_is_refused_without_a_conflict() {
+fn a_forced_recovery_of_an_epoch_before_the_chain_had_owners_is_refused_without_stopping_the_node() {
     let old = unowned();
     let mut first = next(&old);
     first.ownership = genesis().ownership;

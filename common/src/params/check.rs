@@ -242,8 +242,8 @@ impl GenesisOnlyParams {
         self.check_ranges(update)?;
 
         if let Some(administrators) = update.administrator_changes() {
-            // The field `permissions_administrator` can only switch permissions on. Replacing
-            // administrators takes the field `administrators`.
+            // Without `administrators`, the change comes from `permissions_administrator`. That
+            // field serves only to switch permissions on, so it is refused if they are on already.
             if before.requires_account_roles && update.administrators.is_none() {
                 return Err(ParamsFault::PermissionsOn);
             }

@@ -185,8 +185,9 @@ impl ParamsSchedule {
                 if names_height && change.replaces_administrators(&current.in_force) {
                     return Err(ParamsFault::AdministratorsLater);
                 }
-                // Short signatures must apply at once. A scheduled switch could be cancelled, and a
-                // restarted registry would then not know whether to sign the long or short form.
+                // The switch to short signatures may not be scheduled for a later height. It could
+                // then be cancelled, and a restarted registry would not know whether to sign a
+                // whole message or its short form.
                 if names_height && request.values.short_signatures {
                     return Err(ParamsFault::ShortSignaturesLater);
                 }
@@ -195,7 +196,9 @@ impl ParamsSchedule {
                 if current.next.is_none() {
                     return Err(ParamsFault::NothingScheduled);
                 }
-                // `Cancel` needs no approval, so it must not undo a change that needed one.
+                // `Cancel` and `Revoke` both drop the scheduled change, but only `Revoke` needs
+                // approval. So a change that itself needed approval can be dropped only by
+                // `Revoke`.
                 let needs_revoke = current.cancellation() == ParamsChange::Revoke;
                 if needs_revoke && *change == ParamsChange::Cancel {
                     return Err(ParamsFault::Approved);

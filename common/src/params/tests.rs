@@ -17,7 +17,7 @@ fn carry(
 }
 
 #[test]
-fn values_apply_from_their_height_and_can_be_cancelled_until_then() {
+fn a_parameter_change_applies_from_its_scheduled_height_and_can_be_cancelled_until_then() {
     let gas = |schedule: &ParamsSchedule, heights: [u64; 2]| {
         heights.map(|height| schedule.at(Height(height)).gas_limit)
     };

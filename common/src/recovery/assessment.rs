@@ -154,11 +154,12 @@ fn is_stale(statement: &SealStatement, all_statements: &[&SealStatement]) -> boo
         .filter(|vote| vote.validator == statement.author)
         // An intact consensus log may lack the votes of heights that are already final.
         .filter(|vote| vote.height > statement.head)
-        // After a restart, an honest author also forgets its votes in an epoch that a record has
-        // ended. That is harmless: they can finalise nothing, and their locks are never adopted.
-        // A rollback is still exposed. Votes in the governing or a later epoch rank above the older
-        // ones, so others report those. And an author that was rolled back to before the record
-        // states the older epoch as governing, so its votes in that epoch are compared.
+        // Skip votes of epochs before the author's governing epoch, which votes on its next block.
+        // An honest author forgets those at a restart. That is harmless: they can finalise nothing,
+        // and a recovery never uses their locks. Skipping them hides no rollback. Peers report the
+        // author's highest vote, so they report one of the governing or a later epoch if they saw
+        // any. And an author that was rolled back into an older epoch states that epoch as
+        // governing, so its votes in that epoch are not skipped.
         .filter(|vote| vote.epoch >= statement.governing_epoch)
         .any(|vote| Some(vote.position()) > last_reported)
 }
@@ -200,7 +201,8 @@ fn assess(
         .collect();
     let latest_statements: Vec<&SealStatement> = latest_by_author.into_values().collect();
 
-    // An author that has forgotten votes may have forgotten a lock too, so it is not a survivor.
+    // Ignore a validator whose statement omits votes that others saw from it: it may have forgotten
+    // a lock too.
     let mut trusted_statements = Vec::new();
     let mut ignored_authors = Vec::new();
     for &statement in &latest_statements {
@@ -226,7 +228,8 @@ fn assess(
         is_forced,
     )?;
 
-    // The lost validators may have finalised one more block. If so, a survivor is locked on it.
+    // The lost validators may have finalised one more block. If so, a survivor is locked on it. So
+    // the recovery adopts (makes final) the block that was locked in the highest round.
     let locks: Vec<(&PublicKey, &StatedLock)> = trusted_statements
         .iter()
         .filter(|statement| survivors.contains(&statement.author))
@@ -243,8 +246,9 @@ fn assess(
         .map(|(author, _)| **author)
         .collect();
 
-    // If the adopted block carries a planned record, the validators of that record may already have
-    // voted above the block. So enough of them must have sealed as well.
+    // If the adopted block carries a planned record, which changes the validators, the new
+    // validators may already have voted above the block. So enough of them must have sealed
+    // (promised to stop voting) as well.
     let mut margin = safety_margin(survivors.len(), governing_set);
     let planned_epoch = adopted_lock.and_then(|lock| lock.carried_record_epoch);
     if let Some(epoch) = planned_epoch {
@@ -295,7 +299,8 @@ fn statement_with_highest_head<'a>(
     Ok(highest)
 }
 
-/// Returns the members of `set` that have sealed its `epoch`, if they are enough for a recovery.
+/// Returns the members of `set` that have sealed `epoch`, that is, promised to stop voting in it.
+/// Fails if they are too few for a recovery.
 fn require_survivors(
     statements: &[&SealStatement],
     epoch: Epoch,
@@ -304,7 +309,8 @@ fn require_survivors(
 ) -> Result<BTreeSet<PublicKey>, RecoveryObstacle> {
     let mut survivors = BTreeSet::new();
     for statement in statements {
-        // A member that runs on another volume has lost its locks, and does not count.
+        // A member whose data volume differs from the one in `set` has lost its locks, and does not
+        // count.
         let is_member_on_own_volume = set
             .member(&statement.author)
             .is_some_and(|member| member.volume_id == statement.volume);

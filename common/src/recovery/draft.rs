@@ -127,7 +127,7 @@ impl RecoveryDraftError {
     /// Returns whether an honest registry never signs a record with this fault.
     pub(super) fn accuses_authority(&self) -> bool {
         match self {
-            // The record may be valid, and refer to an epoch that this node does not know.
+            // An unknown epoch may only mean that this node is behind, so the record may be valid.
             Self::Statement(SealStatementError::UnknownEpoch(_))
             | Self::Obstacle(RecoveryObstacle::UnknownEpoch(_)) => false,
             _ => true,
@@ -205,7 +205,8 @@ pub fn check_draft(
         }
     }
 
-    // Repeat the registry's assessment of the statements, and compare the draft with the result.
+    // The statements are the surviving validators' reports of their heads and locks. Derive the
+    // recovery from them as the registry did, and compare the draft with the result.
     let statements: Vec<_> = handover
         .seal_statements
         .iter()
@@ -244,7 +245,8 @@ pub fn check_draft(
         ));
     }
 
-    // An old member that has not sealed could still vote in the old epoch, besides the new one.
+    // An old member that has not sealed (promised to stop voting in the old epoch) could vote in
+    // both the old and the new epoch.
     let has_sealed = |key: &PublicKey| {
         statements
             .iter()
@@ -263,7 +265,8 @@ pub fn check_draft(
     Ok(assessment)
 }
 
-/// Checks that enough nodes staged a record before it was signed:
+/// Checks that enough nodes acknowledged a recovery record, that is, confirmed that they had stored
+/// its draft before it was signed:
 ///
 /// - A quorum of the new set, so that a node with the base survives a loss in the new epoch too.
 /// - [`min_survivors`] of the old set, so that a registry which takes over from a lost one
@@ -284,8 +287,8 @@ pub fn check_acknowledgements(
     let new_set = ValidatorSet::new(chain, &signed.record, old_set.rule());
     let draft_hash = new_set.record_hash();
 
-    // All acknowledgements must be of one ballot. It may be higher than the draft's, because a
-    // later attempt can complete the draft of an earlier one.
+    // All acknowledgements must name the same ballot, the number of a recovery attempt. It may be
+    // higher than the draft's, because a later attempt can complete an earlier attempt's draft.
     let common_ballot = signed.acknowledgements.first().map(|first| first.ballot);
     let mut signers = BTreeSet::new();
     for acknowledgement in &signed.acknowledgements {
@@ -320,8 +323,9 @@ pub fn check_acknowledgements(
     Ok(())
 }
 
-/// Returns the validator set that voted on the block which a record adopts, if that block carries a
-/// planned record. Only then does this set differ from the one that the record succeeds.
+/// Returns the validator set that voted on the block which a recovery `record` adopts (makes
+/// final), if that block carries a change of the validators. Only then do the voters differ from
+/// the set that `record` succeeds.
 pub fn voters_of_adopted_block<'a>(
     chain: &ChainRef,
     sets: &'a ValidatorSets,
@@ -340,7 +344,8 @@ pub fn voters_of_adopted_block<'a>(
             lock.block() == handover.base_block_hash && lock.carried_record_epoch.is_some()
         })?;
 
-    // The statements may not have been checked yet, so the lock must prove its epoch here.
+    // The statements may not have been verified yet, so the lock's epoch could be invented. Trust
+    // it only if a quorum of that epoch signed the lock's prevotes.
     let set = sets.get(&lock.proof_of_lock.epoch)?;
     lock.proof_of_lock.verify(chain, set).is_ok().then_some(set)
 }

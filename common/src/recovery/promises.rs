@@ -163,7 +163,7 @@ impl RegistryPromises {
     }
 
     /// Accepts a registry like [`Self::accept_registry`], on a chain whose authority can be
-    /// replaced.
+    /// replaced. `starts` lists the runs of the registry, each numbered by a start counter.
     ///
     /// # Errors
     /// When the node must refuse the registry.
@@ -173,8 +173,9 @@ impl RegistryPromises {
         starts: &[RegistryStart],
         take_over: bool,
     ) -> Result<Self, PromiseRefusal> {
-        // The generation limits the start counter. If the last accepted start did, a thief of the
-        // key could raise the counter on some nodes, step by step, until no value suits all nodes.
+        // Limit the counter by the authority's generation (the number of its appointment), not by
+        // the counter that this node last accepted. Otherwise a thief of the authority key could
+        // raise the counter on some nodes, step by step, until no value suits all nodes.
         let generation = mandate.authority_generation;
         let accepted = if mutant!(StartsRatchet) {
             self.accept_registry(starts, take_over)?
@@ -182,8 +183,8 @@ impl RegistryPromises {
             self.accept_current_start(max_counter_before_generation(generation), starts, take_over)?
         };
 
-        // If the appointment lapses, the node returns to its last promises that were not
-        // provisional themselves.
+        // An appointment that the chain has not recorded yet is provisional, and may lapse. For
+        // that case, remember the last run and generation that the node accepted for good.
         let fallback = match self.provisional_appointment {
             Some((_, earlier_fallback)) => earlier_fallback,
             None => (self.accepted_start, self.authority_generation),
@@ -199,8 +200,8 @@ impl RegistryPromises {
         })
     }
 
-    /// Accepts the last of `starts`, whose counter may exceed `base_counter` by at most
-    /// [`MAX_COUNTER_STEP`].
+    /// Accepts the registry's current run, which is the last of the runs (`starts`) in its store.
+    /// The run's number may exceed `base_counter` by at most [`MAX_COUNTER_STEP`].
     fn accept_current_start(
         self,
         base_counter: u64,
@@ -212,8 +213,9 @@ impl RegistryPromises {
         };
         check_counter_step(current_start.start_number, base_counter)?;
 
-        // A store that lacks the start which this node last accepted is an old copy, or another
-        // store altogether. Only a takeover lets such a store replace the previous one.
+        // A store lists every run of its registry. If the run that this node last accepted is
+        // missing, the store is an old copy or another store altogether. The node obeys such a
+        // registry only if the operator has ordered a takeover.
         if let Some(accepted_start) = self.accepted_start
             && !take_over
             && !starts.contains(&accepted_start)
@@ -227,7 +229,8 @@ impl RegistryPromises {
         })
     }
 
-    /// Checks that a directive of this ballot may be obeyed.
+    /// Checks that a directive with this ballot may be obeyed. A ballot identifies a recovery
+    /// attempt by the registry's run (`start`) and the attempt's number within that run.
     ///
     /// # Errors
     /// When the ballot is of another start, too far ahead, or below the promised one.
@@ -236,7 +239,8 @@ impl RegistryPromises {
             return Err(PromiseRefusal::OtherStart(*ballot));
         }
 
-        // Each start numbers its attempts from the beginning.
+        // Each run of the registry counts its attempts from the beginning, so a ballot that was
+        // promised to another run says nothing about how high this number may be.
         let last_attempt = match self.promised_ballot {
             Some(promised) if promised.start == ballot.start => promised.attempt,
             _ => 0,
@@ -291,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_registry_is_accepted_only_if_it_lists_the_last_accepted_start_or_takes_over() {
+    fn a_node_obeys_a_registry_only_if_its_store_records_the_run_the_node_last_obeyed_or_on_a_takeover() {
         let (a, b, c) = (start(1, 1), start(2, 2), start(3, 3));
         // A copy of the store from before b, started more often than the original.
         let copy = [a, start(2, 7), start(3, 8), start(9, 9)];
@@ -321,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ballot_below_the_promised_one_or_of_another_registry_start_is_refused() {
+    fn a_node_refuses_a_ballot_below_the_one_it_promised_or_from_another_run_of_the_registry() {
         let (a, b) = (start(1, 1), start(2, 2));
         let met_a = RegistryPromises::default()
             .accept_registry(&[a], false)
@@ -356,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_authority_generation_can_take_over_after_a_thief_used_the_highest_counter() {
+    fn a_newly_appointed_registry_can_take_over_after_a_key_thief_used_the_highest_run_number() {
         let [highest, above] = [0, 1].map(|more| start(MAX_COUNTER_STEP + more, 7));
         let robbed = RegistryPromises::default()
             .accept_registry_with_offline_keys(mandate(0), &[highest], false)
@@ -381,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_counter_or_attempt_number_that_jumps_too_far_is_refused() {
+    fn a_registry_run_number_or_recovery_attempt_number_that_jumps_too_far_is_refused() {
         let (a, far) = (start(5, 1), start(5 + MAX_COUNTER_STEP, 2));
         let met = RegistryPromises::default()
             .accept_registry(&[a], false)

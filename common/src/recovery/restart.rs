@@ -82,7 +82,8 @@ pub fn restart_record(
     (base_height, base): (Height, Hash),
     members: Vec<Member>,
 ) -> EpochRecord {
-    // A handover needs a ballot, but no registry takes part in a restart. So the ballot is zero.
+    // The record's format requires a ballot, which identifies a registry's recovery attempt. No
+    // registry takes part in a restart of the chain, so all parts of the ballot are zero.
     let start = RegistryStart {
         start_number: 0,
         id: StartId([0; 16]),

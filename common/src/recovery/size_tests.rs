@@ -124,7 +124,7 @@ fn fewest(n: usize) -> usize {
 }
 
 #[test]
-fn the_draft_size_limit_allows_52_validators_if_all_report_and_90_with_fewest_survivors() {
+fn a_recovery_draft_has_room_for_52_validators_if_all_survive_and_90_if_the_minimum_survives() {
     // As documented in docs/recovery.md.
     assert_eq!((most(|n| n), most(fewest)), (52, 90));
 }

@@ -146,7 +146,7 @@ fn required_survivors_match_the_documented_table_for_both_fault_models() {
 }
 
 #[test]
-fn the_highest_lock_of_the_governing_epoch_is_adopted() {
+fn a_recovery_finalises_the_block_locked_in_the_highest_round_of_the_lost_epoch() {
     let sets = sets(4);
     let nothing = judged(&[statement(1, None), statement(2, None)], &sets).unwrap();
     assert_eq!((nothing.base(), nothing.tolerated_liars), ((H, HEAD), 0));
@@ -162,7 +162,7 @@ fn the_highest_lock_of_the_governing_epoch_is_adopted() {
 }
 
 #[test]
-fn duplicate_wiped_non_member_and_stale_authors_do_not_count_as_survivors() {
+fn duplicate_reports_and_those_of_wiped_rolled_back_or_non_member_nodes_add_no_survivor() {
     let sets = sets(4);
     let too_few = |have| {
         Err(RecoveryObstacle::TooFewSurvivors {
@@ -198,7 +198,7 @@ fn duplicate_wiped_non_member_and_stale_authors_do_not_count_as_survivors() {
 }
 
 #[test]
-fn forgetting_a_vote_of_a_superseded_epoch_does_not_make_a_statement_stale() {
+fn a_survivor_that_forgot_a_vote_of_an_ended_epoch_is_not_treated_as_rolled_back() {
     // Epoch 1 took force by a record with the base H. Member 2 voted above H in epoch 0, which it sealed then; after
     // a restart it knows only of its vote at H.
     let sets = sets(4);
@@ -234,7 +234,7 @@ fn forgetting_a_vote_of_a_superseded_epoch_does_not_make_a_statement_stale() {
 }
 
 #[test]
-fn adopting_a_block_with_a_planned_record_needs_survivors_of_the_planned_set_too() {
+fn a_recovery_that_finalises_a_validator_change_needs_survivors_of_the_new_set_too() {
     let sets = sets(4);
     let carrying = |seed, sealed| {
         let mut lock = lock(0, 0, A, &[1, 2, 3]);
@@ -367,7 +367,7 @@ fn draft(seeds: &[u8], adopted: Option<StatedLock>) -> EpochRecord {
 }
 
 #[test]
-fn a_draft_is_accepted_only_if_it_matches_its_statements() {
+fn a_recovery_draft_is_accepted_only_if_it_follows_from_the_survivors_statements() {
     let check = |draft: &EpochRecord| check_draft(&CHAIN, draft, &sets(4));
     let voters = [1, 2, 3];
     let good = draft(&[1, 2, 5, 6], Some(lock(0, 0, A, &voters)));
@@ -418,7 +418,7 @@ fn a_draft_is_accepted_only_if_it_matches_its_statements() {
 }
 
 #[test]
-fn a_record_needs_acknowledgements_from_a_new_quorum_and_enough_old_validators() {
+fn a_recovery_record_must_be_acknowledged_by_a_quorum_of_new_validators_and_enough_old_ones() {
     let old = set(0, &[1, 2, 3, 4]);
     let authority = key(100);
     let acknowledged = |seeds: &[u8], ballots: &[u64]| {
@@ -458,7 +458,7 @@ fn a_record_needs_acknowledgements_from_a_new_quorum_and_enough_old_validators()
 }
 
 #[test]
-fn ballots_are_ordered_by_start_and_attempt() {
+fn ballots_are_ordered_by_registry_run_and_then_by_attempt() {
     let of = |counter, id, attempt| Ballot {
         start: RegistryStart {
             start_number: counter,

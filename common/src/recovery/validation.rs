@@ -274,8 +274,9 @@ fn check_form_and_signature(
         return Ok(());
     }
 
-    // Under a charter, the owners of the preceding epoch appoint the signer, and this node may have
-    // forgotten that epoch. A record that has already been in force is authentic anyway.
+    // On a chain with a charter, the owners of the preceding epoch appoint the signer. This node
+    // may have forgotten that epoch, and then finds no signer even for a genuine record. So accept
+    // a record that the node has already applied.
     if record.charter().is_some() && view.has_applied(record) {
         return Ok(());
     }
@@ -326,7 +327,7 @@ fn validate<L: AdoptedBlockExecution>(
     check_members(record).map_err(InvalidRecord::from)?;
 
     if record.kind == RecordKind::Restart {
-        // A restart is never staged, so it cannot be a draft.
+        // Only recoveries have unsigned drafts. A restart of the chain must be a signed record.
         let signed = subject.signed.ok_or(InvalidRecord::WrongKind)?;
         return Ok(ValidatedRecord {
             adopted_block: None,
@@ -334,7 +335,8 @@ fn validate<L: AdoptedBlockExecution>(
         });
     }
 
-    // The base is either the head, or an adopted block that must be executed on top of the head.
+    // The record takes effect above its base block. That must be either the head, or the next
+    // block, which the recovery adopts (makes final) and which must therefore be executed first.
     let base = record.base_height;
     let (executed_block, planned_set) = if base <= view.head {
         check_base_is_head(view, subject, handover, ledger)?;
@@ -347,7 +349,7 @@ fn validate<L: AdoptedBlockExecution>(
         )
     };
 
-    // If the adopted block carries a planned record, that record's validators are the predecessor.
+    // If the adopted block itself changes the validators, the record succeeds those new validators.
     // The chain does not know them yet, so they are added to a copy of its sets.
     let extended_sets = planned_set
         .clone()
@@ -366,9 +368,9 @@ fn validate<L: AdoptedBlockExecution>(
 
     let assessment = check_justification(view, subject, &predecessor, sets, ledger)?;
 
-    // The statements must be of the epoch that votes on the block above their head. If this node
-    // has already finalised the adopted block, and that block ended an epoch, the statements are of
-    // the previous epoch and not of the one in force.
+    // The survivors' statements must name the epoch that votes on the block above their head. That
+    // is normally the epoch in force. It is the previous epoch if this node has already finalised
+    // the adopted block, and that block ended an epoch.
     let is_adopted_block_final = handover.is_base_adopted && executed_block.is_none();
     let governing = match view.previous_validators {
         Some(previous_validators) if is_adopted_block_final => previous_validators.epoch(),
@@ -469,8 +471,9 @@ fn validate_restart(
         });
     }
 
-    // A conflict stops the node. A stolen authority key alone must not cause that, so the restart
-    // must also be approved by people, and succeed an epoch of this chain.
+    // The restart contradicts this node's chain, and reporting that conflict stops the node. A
+    // stolen authority key alone must not cause that. So report it only if owners or offline keys
+    // approved the restart, and it succeeds an epoch of this chain.
     if let Some(conflict) = find_conflict(view, base, handover) {
         let has_known_predecessor = find_predecessor(view, record).is_some();
         if is_restart_approved_by_people(view, signed) && has_known_predecessor {
@@ -523,8 +526,8 @@ fn check_justification<L: DraftSignatureChecks>(
 
     ledger.check_acknowledgements(view.chain, signed, predecessor)?;
 
-    // The set that lost its quorum differs from the predecessor if the adopted block carries a
-    // planned record.
+    // The remaining checks concern the set that lost its quorum. That set is not `predecessor` if
+    // the recovery makes a block final which itself changes the validators.
     let lost_epoch = assessment.governing_epoch;
     let Some(lost_set) = sets.get(&lost_epoch) else {
         return Err(InvalidRecord::DataLossNotAccepted { lost_epoch });
@@ -540,10 +543,11 @@ fn check_justification<L: DraftSignatureChecks>(
     Ok(Some(assessment))
 }
 
-/// Checks that a base at or below the head is the head block itself.
+/// Checks that the record's base, the block above which it takes effect, is the head block. The
+/// base must not be above the head.
 ///
-/// Any other base is a [`RecordBaseConflict`], which stops the node. So the conflict is reported only if the
-/// record is justified, and otherwise the record is just invalid.
+/// Any other base is a [`RecordBaseConflict`], which stops the node. So the conflict is reported
+/// only if the record is justified, and otherwise the record is just invalid.
 fn check_base_is_head<L: AdoptedBlockExecution>(
     view: &ChainView<'_>,
     subject: RecordOrDraft<'_>,
@@ -558,8 +562,9 @@ fn check_base_is_head<L: AdoptedBlockExecution>(
         return Err(conflict.into());
     }
 
-    // In an epoch from before the chain had owners, one validator's statement justifies a forced
-    // record. Such a record must not stop this node, because the owners never consented to it.
+    // Before the chain had owners, one validator's statement was enough to force a recovery. A
+    // record that succeeds such an early epoch has no consent of today's owners, and must not stop
+    // this node. So it is refused as invalid, like a record whose predecessor is unknown.
     let predates_owners =
         |set: &ValidatorSet| set.ownership().is_none() && view.validators.ownership().is_some();
     let predecessor = match find_predecessor(view, subject.record) {

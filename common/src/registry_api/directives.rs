@@ -226,7 +226,8 @@ impl SignedDirective {
     /// Returns a message of at least `size` bytes, to test whether an external signer accepts
     /// messages of that size. Its kind is that of no directive, so its signature cannot be misused.
     pub fn probe_bytes(size: usize) -> Vec<u8> {
-        // The chain id, addressee, number and enum tag, as in `sign_bytes`.
+        // Imitate the start of a signed directive: chain id, addressee, number and enum tag. No
+        // directive has the tag `u8::MAX`.
         let header = (0_u64, PublicKey([0; 32]), 0_u64, u8::MAX);
         let mut bytes = sign_bytes(domain::DIRECTIVE, &header);
         bytes.resize(size.max(bytes.len()), 0);

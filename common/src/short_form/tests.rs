@@ -93,7 +93,7 @@ fn a_signature_over_a_short_form_with_the_wrong_record_number_is_invalid() {
 }
 
 #[test]
-fn a_signer_probe_has_the_requested_size_and_does_not_decode_as_a_directive() {
+fn a_test_message_for_an_external_signer_has_the_requested_size_and_is_no_valid_directive() {
     let probe = SignedDirective::probe_bytes(5_000);
     assert_eq!(probe.len(), 5_000);
     let content = &mut probe.strip_prefix(domain::DIRECTIVE).unwrap();

@@ -21,7 +21,7 @@ fn the_hash_equals_sha_256_wherever_the_text_is_split() {
 }
 
 #[test]
-fn a_changed_suffix_or_midstate_changes_the_hash_and_an_impossible_one_is_refused() {
+fn resuming_with_altered_text_or_state_changes_the_hash_and_an_inconsistent_state_is_refused() {
     let text = text(200);
     let mut hasher = TextHasher::default();
     hasher.update(&text[..150]);

@@ -120,8 +120,9 @@ impl OwnVoteLogRange {
     pub fn lacks(&self, signed: &SignedVote) -> bool {
         let vote = &signed.vote;
 
-        // A vote of an earlier epoch is irrelevant even at a greater height, because a forced
-        // recovery may continue the chain from a lower block.
+        // The log need not contain votes from before `complete_from`. That includes a vote of an
+        // earlier epoch at a greater height, because a forced recovery may continue the chain from
+        // a lower block.
         let (_, first_epoch) = self.complete_from;
         if vote.epoch < first_epoch || (vote.height, vote.epoch) < self.complete_from {
             return false;
@@ -131,7 +132,8 @@ impl OwnVoteLogRange {
             return true;
         };
         if vote.signing_order() == highest_logged.vote.signing_order() {
-            // A different vote for the same round and step cannot have come from this log.
+            // A node signs one vote per round and step. So if this vote differs from the logged
+            // one, the log lacks it.
             *vote != highest_logged.vote
         } else {
             vote.signing_order() > highest_logged.vote.signing_order()
@@ -220,7 +222,8 @@ impl AmnesiaCheck {
         };
     }
 
-    /// Starts the check again once the chain's head is above the known loss.
+    /// Restarts the amnesia check, in which peers report this node's highest vote, once the chain's
+    /// head is above the position at which the node's log is known to have lost votes.
     pub(crate) fn note_head(&mut self, now: Now, head: &CommitCertificate) {
         let Some(loss) = self.known_loss else {
             return;
@@ -235,14 +238,17 @@ impl AmnesiaCheck {
         );
 
         if may_start_again && is_head_above_loss && !mutant!(UnfitForGood) {
-            // This node has not voted since the loss. Any vote of its key for the head or a later
-            // block therefore shows a greater loss, or another process with the same key.
+            // This node has not voted since the loss, so the new check expects no vote from the
+            // head onwards. Any that a peer reports shows a greater loss, or another process with
+            // this key.
             let log_end = OwnVoteLogRange {
                 complete_from: (head.height, head.epoch),
                 highest_own_vote: None,
             };
 
-            // Ask like a node without a loss, but stay unfit until the new check has passed.
+            // Passing `None` makes the new check ask the peers as it does at a normal start.
+            // Keeping `known_loss` leaves the node marked as unfit to vote until that check has
+            // passed.
             *self = Self {
                 known_loss: self.known_loss,
                 ..Self::new(now, log_end, None)
@@ -256,7 +262,8 @@ impl AmnesiaCheck {
             return;
         }
 
-        // An answer counts for all heights above the peer's head, so the lowest head covers most.
+        // An answer vouches only for heights above the peer's head. So keep the lowest head that
+        // each peer has reported, which makes its answers count for the most heights.
         let is_unfit = answer.is_unfit && !mutant!(UnfitAnswerCounted);
         let lowest_head = self
             .lowest_head_by_peer
@@ -272,8 +279,8 @@ impl AmnesiaCheck {
         last_logged: Option<SignedVote>,
         vote: &SignedVote,
     ) -> bool {
-        // The node signs new votes only after the check has passed. Until then, its votes end where
-        // they did when the check started.
+        // Once the check has passed, the node may have signed more votes, so `last_logged` applies.
+        // Until then it signs nothing, so its highest vote is the one from the start of the check.
         let highest_own_vote = match self.phase {
             AmnesiaPhase::Passed | AmnesiaPhase::BlockedUntilRestart => last_logged,
             _ => self.log_end.highest_own_vote,
@@ -302,7 +309,8 @@ impl AmnesiaCheck {
         let answers = self.count_answers(own_key, start);
 
         if answers < required_answers {
-            // A node that knows of a loss never gives up waiting: it might contradict a lost vote.
+            // Under the majority quorum rule, a node may give up waiting for answers. It may not if
+            // it knows that its log has lost votes, because it might then contradict one of them.
             let may_time_out =
                 start.validators.rule() == QuorumRule::Majority && self.known_loss.is_none();
             let has_timed_out =
@@ -343,7 +351,8 @@ impl AmnesiaCheck {
                 .is_some_and(|head| *head < start.height || mutant!(AnswerFromAheadCounted))
         };
 
-        // An unfit peer may have lost votes itself, so its answer counts only if all must answer.
+        // A peer that is unfit to vote may have lost votes from its own log. So its answer counts
+        // only in the phase that needs an answer from every validator.
         let counts_unfit_peers = self.phase == AmnesiaPhase::AskingAll;
         let has_counted_answer = |peer: PublicKey| {
             let answered_while_fit = has_answered(peer, false);

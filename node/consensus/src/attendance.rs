@@ -118,7 +118,7 @@ impl VoteAttendance {
         self.equivocators.retain(|key| validators.contains(key));
 
         // A new validator starts as if it had just voted at the previous height. Otherwise it would
-        // be silent before it had a chance to vote.
+        // be reported as silent before it had a chance to vote.
         for member in validators.members() {
             let initial = LastReceivedVote {
                 validator: member.public_key,
@@ -207,7 +207,8 @@ impl VoteAttendance {
             return false;
         }
 
-        // A height below the oldest entry may have ended at any earlier time, so assume long ago.
+        // Only the end times of recent heights are kept. An older height is assumed to have ended
+        // long ago, so the vote is too late.
         let is_end_known = self
             .height_end_times
             .front()

@@ -69,7 +69,7 @@ impl BuildBudget {
         }
     }
 
-    /// Adapts the budget to the outcome of a height that was decided by votes.
+    /// Adapts the time budget for building a block to how round 0 of a decided height ended.
     pub(crate) fn note_decided_height(&mut self, outcome: FirstRoundOutcome) {
         let has_failed_recently = self.repeat_window_heights_left > 0;
         self.repeat_window_heights_left = self.repeat_window_heights_left.saturating_sub(1);
@@ -83,8 +83,9 @@ impl BuildBudget {
             FirstRoundOutcome::ProposalFailed | FirstRoundOutcome::ExecutionOverran => {
                 self.repeat_window_heights_left = REPEAT_WINDOW_HEIGHTS;
 
-                // A single unexplained failure may be a lost message, which a smaller block would
-                // not prevent.
+                // Shrink the budget only after a repeated failure, or if execution is known to have
+                // been too slow. A single failure may be a lost message, which a smaller block
+                // would not prevent.
                 let is_execution_too_slow =
                     has_failed_recently || outcome == FirstRoundOutcome::ExecutionOverran;
                 if is_execution_too_slow {

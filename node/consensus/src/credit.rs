@@ -43,14 +43,15 @@ impl PauseSkipCredit {
         }
     }
 
-    /// Takes one token for each finalised block.
+    /// Takes one token for each finalised block from the token bucket that limits how often leaders
+    /// skip the pause between heights.
     pub(crate) fn spend(&mut self, now: Now, block_count: u64) {
         let tokens = u32::try_from(block_count).unwrap_or(u32::MAX);
         let cost = self.full_pause_length.saturating_mul(tokens);
         let time_to_refill = self.bucket_full_at.saturating_sub(now).saturating_add(cost);
 
-        // Heavy load and sync finalise more blocks than the bucket holds. They leave the bucket
-        // empty, but in no debt.
+        // Under heavy load or during sync, more blocks are finalised than the bucket has tokens.
+        // Cap the time to refill, so that the bucket is then empty but never below zero.
         let time_to_refill_from_empty = self.full_pause_length * MAX_CREDIT_BLOCKS;
         self.bucket_full_at = now + time_to_refill.min(time_to_refill_from_empty);
     }
@@ -70,7 +71,8 @@ impl PauseSkipCredit {
         };
 
         if self.are_receipts_awaited() {
-            // A time in the past means that the bucket is full.
+            // After several futile pauses, refill the token bucket so that the next pauses can be
+            // skipped. A time in the past means that the bucket is full.
             self.bucket_full_at = Now::ZERO;
         }
     }

@@ -40,7 +40,8 @@ pub struct DeferredRelays {
 
 impl DeferredRelays {
     /// Records a message that this node sends, has admitted, or has received for a decided height.
-    /// If the message is a disagreement, returns the deferred messages that must now be relayed.
+    /// Relaying is deferred while all messages of a height support the same block in round 0. If
+    /// this message does not, returns the deferred messages that must now be relayed.
     ///
     /// A message for a decided height need not be authenticated: a forgery can only cause the
     /// deferred messages to be relayed once.
@@ -81,8 +82,8 @@ impl DeferredRelays {
         to_relay
     }
 
-    /// Stores an admitted message of the direct topic, which [`Self::observe`] has just seen.
-    /// Returns `false` if the message must be relayed now instead.
+    /// Defers the relaying of an admitted message that its author sent directly to each validator,
+    /// and that [`Self::observe`] has just seen. Returns `false` if it must be relayed now instead.
     pub fn defer(&mut self, driver: &Driver, message: &Message) -> bool {
         let Some(agreement) = self.by_height.get_mut(&message.height()) else {
             return false;

@@ -59,8 +59,9 @@ impl PendingFrontierProofs {
         inputs
     }
 
-    /// Removes the proofs for the epoch in force and earlier ones, and returns an input for each
-    /// that verifies. The caller must feed these inputs before it starts the next height.
+    /// Removes the stored proofs of the chain's progress that concern the epoch in force or an
+    /// earlier one, and returns a consensus input for each valid proof. The caller must feed these
+    /// inputs before it starts the next height.
     pub fn take_verified(&mut self, view: &ChainView<'_>) -> Vec<Input> {
         let proofs = &mut self.0;
         let validators = view.validators;
@@ -91,9 +92,10 @@ impl PendingFrontierProofs {
             }
         }
 
-        // Consensus can lag behind the chain, and be about to start a height of an earlier epoch
-        // whose proofs were just dropped unverified. Report that all earlier epochs have ended, so
-        // that it signs nothing there.
+        // Proofs for earlier epochs were dropped above, because they cannot be verified against the
+        // validators in force. But consensus may lag behind the chain, and be about to start a
+        // height of such an epoch. Report that all earlier epochs have ended, so that it signs
+        // nothing there.
         let epoch_in_force = Frontier::new(validators.epoch(), Height(0));
         inputs.push(Input::EpochEnded(epoch_in_force));
 

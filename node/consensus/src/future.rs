@@ -45,8 +45,8 @@ pub(crate) struct FutureMessages {
 }
 
 impl FutureMessages {
-    /// Buffers an authenticated message, unless it is a duplicate or its partition is full of
-    /// messages that are needed no later.
+    /// Buffers an authenticated message, unless it is a duplicate, or the part of the buffer for
+    /// its author and kind is full of messages that will be needed at least as soon.
     pub(crate) fn push(&mut self, message: Message) {
         let (partition, max_messages) = match &message.payload {
             Payload::Vote(vote) => (
@@ -63,7 +63,8 @@ impl FutureMessages {
         };
         let buffered = self.partitions.entry(partition).or_default();
 
-        // Compare only the payloads, because each repetition of a message has another copy number.
+        // Compare only the payloads, because `copy_number` differs each time a message is sent
+        // again.
         let is_duplicate = buffered
             .iter()
             .any(|(_, other)| other.payload == message.payload);

@@ -94,7 +94,9 @@ impl Heartbeats {
             return None;
         }
 
-        // While heartbeats are missed only blocks renew the veto, so three must fit into one veto.
+        // A validator refuses a recovery for `seal_veto_ms` after the last sign that the chain is
+        // alive. If heartbeats are missing, blocks are the only such sign, so three must fit in
+        // that time.
         let third_of_veto = Duration::from_millis(timing.seal_veto_ms / 3);
         let watchful_interval = FREQUENT_BLOCK_INTERVAL.min(third_of_veto);
         let idle_interval = Duration::from_millis(timing.empty_block_interval_ms);
@@ -105,7 +107,8 @@ impl Heartbeats {
             seal_veto_after_exits: timing.exit_veto_ms.map(Duration::from_millis),
             frequent_block_interval: (watchful_interval < idle_interval)
                 .then_some(watchful_interval),
-            // The incarnation in the high bits keeps sequence numbers rising across restarts.
+            // The incarnation counts this node's starts. Putting it in the high bits keeps sequence
+            // numbers rising across restarts.
             last_sequence: config.incarnation << 32,
             next_heartbeat_at: Now::ZERO,
             voting_since: None,
@@ -136,8 +139,9 @@ impl Heartbeats {
             return None;
         }
 
-        // Send the next heartbeat early if a closed connection starts to count as an exit before
-        // then, because a recovery is waiting for that report.
+        // A peer counts as exited some time after its connection closed. If that moment comes
+        // before the next regular heartbeat, send the heartbeat then: a recovery waits for the
+        // report.
         self.next_heartbeat_at = self
             .exits(now, driver, situation)
             .map(|(_, counts_from)| counts_from)
@@ -157,8 +161,8 @@ impl Heartbeats {
         self.wants_frequent_blocks =
             self.needs_frequent_blocks(now, driver, situation, has_pending_record);
 
-        // A sealed validator still sends heartbeats, which say that it may not vote. An unfit node,
-        // or one on the wrong volume, sends none.
+        // A validator that has stopped voting for a recovery still sends heartbeats, which say so.
+        // A node that is unfit to vote, or runs on the wrong data volume, sends none.
         let own_key = self.key.public();
         let may_send = validators.contains(&own_key)
             && driver.mismatched_volume().is_none()
@@ -167,7 +171,8 @@ impl Heartbeats {
             return None;
         }
 
-        // While heights are short, votes already show that this node is alive.
+        // Send nothing if the current height began less than one interval ago. While blocks follow
+        // each other that quickly, votes already show that this node is alive.
         if now < driver.height_entered_at()? + HEARTBEAT_INTERVAL {
             return None;
         }
@@ -294,7 +299,9 @@ impl Heartbeats {
         Some(last_seen_at + HEARTBEAT_TIMEOUT)
     }
 
-    /// Returns the shorter veto, if enough validators report that enough others have exited.
+    /// Returns the shortened veto period, the time for which a node refuses a recovery after the
+    /// chain's last sign of life. It applies only if enough validators report that so many others
+    /// have exited that no quorum is left.
     pub(crate) fn exit_veto(
         &self,
         now: Now,
@@ -303,7 +310,8 @@ impl Heartbeats {
     ) -> Option<Duration> {
         let shorter_veto = self.seal_veto_after_exits?;
 
-        // Every quorum contains at least one member of any group of this size.
+        // Every quorum contains at least one member of any group of this size. So that many exits
+        // leave no quorum, and that many reporters have a member in every quorum.
         let blocking_count = driver.validators()?.blocking_minority();
         let required_exits = if mutant!(OneExitSuffices) {
             1
@@ -344,7 +352,8 @@ impl Heartbeats {
         are_exits_confirmed.then_some(shorter_veto)
     }
 
-    /// Returns whether this node knows of anything that waits for votes or for further heights.
+    /// Returns whether an idle chain should make blocks often, because this node knows of something
+    /// that waits for votes or for further heights.
     fn needs_frequent_blocks(
         &self,
         now: Now,

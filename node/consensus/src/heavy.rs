@@ -25,10 +25,12 @@ const HEAVY_SHARE_DIVISOR: u32 = 3;
 /// to a tenth of the chain's time, so nine in ten transactions are delayed by less.
 const TOLERABLE_DELAY: Duration = Duration::from_millis(2_500);
 
-/// Returns the pause that must follow a heavy round of this duration.
+/// Returns the pause that must follow a heavy round of this duration. That is a round whose
+/// timeouts are extended for a very slow transaction.
 const fn pause_after(duration: Duration) -> Duration {
-    // The period runs from the start of one heavy round to the start of the next. Each of the two
-    // limits requires a minimum period, and the longer one applies.
+    // The period runs from the start of one heavy round to the start of the next. It must satisfy
+    // two limits: the round takes at most one part in `HEAVY_SHARE_DIVISOR` of it, and the round's
+    // time beyond `TOLERABLE_DELAY` at most a tenth.
     let period_for_share = duration.saturating_mul(HEAVY_SHARE_DIVISOR);
     let period_for_delay = duration.saturating_sub(TOLERABLE_DELAY).saturating_mul(10);
     let period = if period_for_share.as_nanos() > period_for_delay.as_nanos() {
@@ -98,7 +100,8 @@ impl HeavyRounds {
         }
     }
 
-    /// Ends a heavy round that decided no block, and backs off.
+    /// Ends a heavy round (one extended for a very slow transaction) that decided no block, and
+    /// backs off.
     pub(crate) fn fail(&mut self, now: Now) {
         sim_assert!(self.is_running(), "a heavy round is running");
 
@@ -106,9 +109,10 @@ impl HeavyRounds {
         self.end(now);
         self.consecutive_failures = consecutive_failures;
 
-        // Validators of release 0.4 end every heavy round early, so a failed round may be short,
-        // and would be retried soon. Each failure also shrinks the build budget of the next blocks.
-        // So count the round as longer with each failure, which extends the pause.
+        // The pause before the next heavy round grows with `previous_duration`, so raise that with
+        // each failure. A failed round may be short, because validators of release 0.4 end every
+        // heavy round early. Retrying soon would harm ordinary blocks: each failure shrinks their
+        // time budget.
         self.previous_duration = TOLERABLE_DELAY
             .saturating_mul(consecutive_failures)
             .clamp(self.previous_duration, HEAVY_TIMEOUT);

@@ -197,8 +197,8 @@ impl ValidatorLatencies {
         let prevote_delays = self.prevote_delays.get(leader)?;
         let leader_to_here = self.one_way_latency(leader)?;
 
-        // Convert each delay, which was measured here, into the time from the leader's sending of
-        // the proposal to the voter's sending of its prevote.
+        // Each delay runs from the proposal's arrival here to the prevote's arrival here. Add the
+        // proposal's travel time and subtract the prevote's, to get the time between their sending.
         let mut times_to_prevote = Vec::new();
         for (voter, delay) in prevote_delays {
             if voter == leader {
@@ -211,7 +211,8 @@ impl ValidatorLatencies {
         }
         times_to_prevote.sort_unstable();
 
-        // The leader is part of the quorum, so `quorum - 1` other voters complete it.
+        // The leader is part of the quorum, so `quorum - 1` other voters complete it. The slowest
+        // of them has the index `quorum - 2`.
         let last_needed_voter = validators.quorum().checked_sub(2)?;
         times_to_prevote.get(last_needed_voter).copied()
     }

@@ -40,7 +40,8 @@ pub(crate) fn timeout(timing: &ConsensusTiming, kind: TimerKind, round: Round) -
         TimerKind::Rebroadcast => Duration::from_millis(timing.rebroadcast_ms),
         TimerKind::NextBlock => Duration::from_millis(timing.max_pause_ms()),
         TimerKind::EmptyBlock => {
-            // This timer starts after the pause between heights, which is part of the interval.
+            // This timer starts only after the pause between heights. Subtract the pause, so that
+            // the two add up to the interval between empty blocks.
             Duration::from_millis(timing.empty_block_interval_ms - timing.max_pause_ms())
         }
         TimerKind::GatherTransactions => Duration::from_millis(timing.propose_ms) / GATHER_DIVISOR,

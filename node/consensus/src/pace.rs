@@ -85,9 +85,11 @@ impl BlockPacer {
         until_interval_ends.min(self.time_until_batch(now, BATCH_GAS))
     }
 
-    /// Returns the gas of the next batch, if `backlog` transactions wait when its height starts.
+    /// Returns how much gas of transactions the proposer waits for before its next block (a batch).
+    /// `backlog` is the number of transactions that already wait when the height starts.
     pub(crate) fn batch_gas(&self, backlog: usize, fixed_fee_gas_limit: Option<u64>) -> u32 {
-        // Unless the fee is fixed, larger blocks would raise the base fee.
+        // The batch grows with the backlog only on a chain with a fixed fee. On any other chain,
+        // larger blocks would raise the base fee.
         let Some(gas_limit) = fixed_fee_gas_limit else {
             return BATCH_GAS;
         };
@@ -101,8 +103,8 @@ impl BlockPacer {
         let gas_per_transaction = self.last_block_gas / self.last_block_transactions as u64;
         let backlog_gas = gas_per_transaction * backlog as u64;
 
-        // Aim below the gas limit. A full block then exceeds the batch, which shows that the load
-        // has risen, and shortens the next pause.
+        // Aim below the gas limit, so that a block can still exceed the target. Such a block shows
+        // that the load has risen, which shortens the next pause.
         let target_gas = backlog_gas
             .saturating_mul(BACKLOGS_PER_BATCH)
             .min(gas_limit / 4 * 3);
@@ -127,8 +129,9 @@ impl BlockPacer {
 
     /// Returns the time until transactions with `batch_gas` should have arrived for the next block.
     fn time_until_batch(&self, now: Now, batch_gas: u32) -> Duration {
-        // Use the higher rate of the last two blocks. A single block may be empty only because the
-        // base fee has to fall, which says nothing about the load.
+        // Use the higher arrival rate of the last two blocks, which is the shorter time. A single
+        // block may be empty only because the base fee was too high for the waiting transactions,
+        // which says nothing about the load.
         let [by_last_block, by_previous_block] = self.batch_arrival_times;
         let standard_batch_time = by_last_block.min(by_previous_block);
         let batch_time = standard_batch_time.saturating_mul(batch_gas) / BATCH_GAS;
@@ -169,7 +172,8 @@ impl BlockPacer {
             return;
         };
 
-        // Extrapolate how long a batch takes to arrive. An empty block gives an infinite time.
+        // Extrapolate how long transactions worth `BATCH_GAS` take to arrive at this block's rate.
+        // An empty block gives an infinite time.
         let batch_time = gather_time
             .saturating_mul(BATCH_GAS)
             .checked_div(u32::try_from(gas_used).unwrap_or(u32::MAX))
@@ -304,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_does_not_grow_without_a_backlog_or_when_blocks_may_be_full() {
+    fn the_proposer_does_not_wait_for_larger_blocks_if_no_transactions_queue_or_blocks_may_be_full() {
         let (mut pace, limit) = (
             BlockPacer::new(&ConsensusTiming::default()),
             Some(20_400_000),

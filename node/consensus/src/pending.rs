@@ -191,7 +191,8 @@ impl PendingRecords {
         now: Now,
         would_vote_for: impl Fn(&PendingRecord) -> bool,
     ) -> Result<PendingRecordInsertion, PlannedRecordRefusal> {
-        // In a block the record is an EIP-7685 request, which has one more byte for its type.
+        // In a block the record is an EIP-7685 request, which has one more byte for its type. So a
+        // record of exactly the maximum size is already too large.
         let size_bytes = signed.size();
         if size_bytes >= MAX_RECORD_BYTES {
             return Err(PlannedRecordRefusal::TooLarge(size_bytes + 1));
@@ -212,9 +213,9 @@ impl PendingRecords {
             });
         }
 
-        // A bad signature counts against the peer that sent the record. So skip this check if
-        // owners that this node does not know may have appointed the signer. Such a record does not
-        // succeed the epoch in force, and is refused below without blame.
+        // `BadSignature` counts against the peer that sent the record. So skip this check if the
+        // signer may have been appointed by owners whom this node does not know yet. Such a record
+        // does not follow the epoch in force, and is refused below without blaming the peer.
         let can_judge_signer = !signed.may_have_other_owners(context.validators);
         if can_judge_signer && !context.is_signed_by_authority(signed) {
             return Err(PlannedRecordRefusal::BadSignature);
@@ -243,8 +244,8 @@ impl PendingRecords {
             received_at: now,
         };
 
-        // Only the latest proposal stays pending, so that an operator can correct or withdraw a
-        // proposal before it takes force.
+        // Of the governance proposals, only the latest stays pending, so that an operator can
+        // correct or withdraw a proposal before it takes force.
         if self.is_superseded(context.validators, signed) {
             return Err(PlannedRecordRefusal::Superseded(signed.record.number));
         }

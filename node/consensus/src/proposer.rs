@@ -99,7 +99,8 @@ fn designated_leader(
     successor: Option<KeyPrefix>,
     terms: LeaderTerms,
 ) -> Option<usize> {
-    // Both rules apply only on chains that allow successors.
+    // `min_term_blocks` is set only on chains that let a leader name its successor. On other
+    // chains, neither the rotation nor the successor below applies.
     terms.min_term_blocks?;
 
     let (term, offset) = terms.term_and_offset(height);
@@ -236,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_named_successor_leads_only_after_the_minimum_blocks_of_a_term() {
+    fn a_successor_named_by_the_leader_takes_over_only_after_the_terms_minimum_number_of_blocks() {
         let terms = LeaderTerms {
             origin: Origin::ZERO,
             term_blocks: 10,

@@ -13,7 +13,8 @@ use crate::mutant;
 /// Fewest full copies that a permit must name.
 const MIN_FULL_COPIES: usize = 2;
 
-/// Returns the height below which a permit allows pruning now, or `None` if it allows none.
+/// Returns the height below which the registry's permit allows pruning now, or `None` if it allows
+/// none. A full copy is a node that has promised to keep every block.
 ///
 /// `permitted_below` and `named_copies` come from the permit. `peer_blocks` has the range of blocks
 /// that each connected peer holds.
@@ -24,7 +25,7 @@ pub fn prunable_below(
     named_copies: &[PublicKey],
     peer_blocks: &BTreeMap<PublicKey, RangeInclusive<Height>>,
 ) -> Option<Height> {
-    // The permit may have been issued before this node promised to keep every block.
+    // A full copy never prunes. It can still hold a permit from before it became a full copy.
     if is_full_copy && !mutant!(FullCopyPrunes) {
         return None;
     }
@@ -32,7 +33,8 @@ pub fn prunable_below(
         return Some(permitted_below);
     }
 
-    // Every named copy must be connected, and must hold the chain from its first block.
+    // Every full copy that the permit names must be connected, and must hold the chain from its
+    // first block.
     let heads_of_copies: Vec<Height> = peer_blocks
         .iter()
         .filter(|(peer, blocks)| {

@@ -94,7 +94,8 @@ impl RelayLimiter {
         let block = supported_block(message);
         let relayed_blocks = self.relayed_statements.entry(key).or_default();
 
-        // A copy of a known statement is relayed again only after the interval.
+        // A message with the same key and block as an earlier one is a repetition. It is relayed
+        // again only after the interval.
         let earlier_relay = relayed_blocks
             .iter_mut()
             .find(|(relayed_block, _)| *relayed_block == block);

@@ -94,8 +94,9 @@ impl StartupDecision {
         let epoch = next.validators.epoch();
         let next_position = (epoch, next.height);
 
-        // The node logs at a position only after it has stored the block below. So every position
-        // below the highest logged one is decided, even if the chain has lost its block.
+        // The node writes log records for a height only after it has stored the block below. So
+        // every epoch and height below the highest logged one is decided, even if its block has
+        // been lost.
         let first_undecided = highest_logged_position(&disk.log_records)
             .map_or(next_position, |logged| logged.max(next_position));
         let (_, first_undecided_height) = first_undecided;
@@ -112,8 +113,9 @@ impl StartupDecision {
             highest_own_vote,
         };
 
-        // A loss can be known from an earlier run, from damage to the log, or from a certificate
-        // with a precommit of this node that the log lacks.
+        // Find out whether the log has lost votes of this node. That can be known from an earlier
+        // run, from damage to the log, or from a certificate with an own precommit that the log
+        // lacks.
         let stored_loss = disk.stored_loss();
         let loss_by_damage =
             disk.log_damage(next, first_undecided)
@@ -146,8 +148,8 @@ impl StartupDecision {
     }
 }
 
-/// Returns how the node regains the next record or block that its chain has lost, or that it may
-/// start consensus because nothing is missing.
+/// Returns how the node gets back the next epoch record or block that its stored chain has lost, or
+/// that it may start consensus because nothing is missing.
 fn next_action(
     chain: &ChainRef,
     next: &HeightStart,
@@ -207,8 +209,8 @@ impl StartupDiskState {
     fn stored_loss(&self) -> Option<VotesLostFromLog> {
         let loss = self.stored_amnesia.lost_votes?;
 
-        // An earlier release votes without clearing the stored loss. If the log has a vote above
-        // the loss, such a release has run since, and the loss no longer applies.
+        // Older releases vote without clearing the stored loss. So if the log has a vote above the
+        // loss, the node has run such a release in the meantime, and the loss no longer applies.
         let has_voted_since = self
             .own_votes()
             .any(|own| (own.vote.epoch, own.vote.height) > loss.highest_affected_position);
@@ -222,7 +224,8 @@ impl StartupDiskState {
         next: &HeightStart,
         first_undecided: (Epoch, Height),
     ) -> Option<LossEvidence> {
-        // Only a validator on the volume that its epoch names can have voted.
+        // Only a validator that runs on the data volume which its epoch names can have voted. Any
+        // other node has no votes to lose.
         let member = next.validators.member(&self.key)?;
         if member.volume_id != self.volume {
             return None;
@@ -250,11 +253,11 @@ impl StartupDiskState {
         (!reaches_precommit && !mutant!(ShortLogIgnored)).then_some(LossEvidence::ShortLog)
     }
 
-    /// Returns whether the hole after this many readable records may have held a record at or above
-    /// `position`.
+    /// Returns whether a hole, an unreadable part of the log after `records_before_hole` readable
+    /// records, may have held a record at or above the epoch and height `position`.
     fn hole_may_reach(&self, records_before_hole: usize, position: (Epoch, Height)) -> bool {
-        // Positions never decrease along the log, so the record after a hole bounds what the hole
-        // held. Seals are skipped, because a seal names the sealed epoch, not the current one.
+        // Positions never decrease along the log, so the hole held nothing above the record after
+        // it. Skip seals: they carry the epoch in which voting was ended, not the current one.
         let record_after_hole = self
             .log_records
             .iter()
@@ -269,7 +272,7 @@ impl StartupDiskState {
 fn highest_logged_position(log_records: &[LogRecord]) -> Option<(Epoch, Height)> {
     log_records
         .iter()
-        // Seals do not count, because a seal may name an epoch that never took force.
+        // Skip seals (promises to stop voting in an epoch): their epoch may never have taken force.
         .filter(|record| record.entry != LogEntry::Seal)
         .map(|record| (record.epoch, record.height))
         .max()
@@ -284,8 +287,8 @@ pub fn proven_block(
     log_records: &[LogRecord],
     epoch_records: &[SignedRecord],
 ) -> Option<(FinalityProof, Bytes)> {
-    // Look for an adopted block first. A forced recovery may have discarded another block at this
-    // height, even though that block has a quorum of precommits.
+    // Look first for a block that a recovery made final ("adopted"). A forced recovery may have
+    // discarded another block at this height, even though that one has a quorum of precommits.
     let adopted = epoch_records
         .iter()
         .filter(|signed| {

@@ -208,7 +208,8 @@ impl SeatChangeContext<'_> {
         signed: &SignedRecord,
         known_for: Duration,
     ) -> Result<(), SeatChangeObjection> {
-        // Refuse a padded record first, because each of its approvals could cost a signature check.
+        // Refuse a record with more signatures than possible signers first, because each of its
+        // approvals could cost a signature check.
         if signed.is_padded() {
             return Err(SeatChangeObjection::Padded);
         }
@@ -222,8 +223,8 @@ impl SeatChangeContext<'_> {
         };
         self.check_new_seats_are_accepted(signed, &decision)?;
 
-        // If the quorum is lost while the block is locked, a recovery adopts the block, and its
-        // record needs a number above this one.
+        // The quorum may be lost while validators are locked on the record's block. A recovery then
+        // makes that block final, and needs an epoch number above this record's for its own record.
         if !leaves_room_for_recovery(signed.record.number, self.validators.epoch())
             && !mutant!(LastNumberUsed)
         {
@@ -234,16 +235,18 @@ impl SeatChangeContext<'_> {
             return Err(SeatChangeObjection::AdministratorsNotOptedIn);
         }
 
-        // A record that needs the owners' approval and has it waits for nothing else but a live
-        // quorum. The approval of a chain's first owners does not count for this, because a thief
-        // of the authority's key could name its own keys as the owners.
+        // A record that needs the owners' approval and has it skips the delay, and needs only
+        // enough live validators for a quorum. That does not apply to a record which names a
+        // chain's first owners, because a thief of the authority's key could name its own keys as
+        // the owners.
         check_consent(self.chain, self.validators, signed)?;
         let has_owners = self.validators.ownership().is_some();
         if has_owners && deciding_owners(self.validators, &signed.record).is_some() {
             return self.check_live_quorum(&signed.record.members);
         }
 
-        // Waiting never justifies a change that decides over money, permissions or ownership.
+        // A change that concerns money, permissions or ownership needs the approval of the offline
+        // keys. Waiting out the change delay is no substitute.
         if self.needs_offline_approval(signed)
             && !self.has_offline_approval(signed, &decision)
             && !mutant!(WaitingApprovesParams)
@@ -279,8 +282,9 @@ impl SeatChangeContext<'_> {
             });
         }
 
-        // Earlier releases cannot verify a signature in the short form. It is allowed only once the
-        // chain has adopted it, and in the record that adopts it.
+        // The short form is a signature over a digest of the record, and earlier releases cannot
+        // verify it. It is allowed only once the chain has enabled it, and in the record that does
+        // so.
         let allows_short_form =
             self.has_adopted_short_signatures || signed.record.enables_short_form();
         let used_short_form = |authority: Authority| {
@@ -364,7 +368,7 @@ impl SeatChangeContext<'_> {
     }
 
     /// Returns whether the record needs neither the change delay nor the approval of the offline
-    /// keys (the first three cases of rule 6).
+    /// keys (the first three cases of rule 6 in the [module](self) documentation).
     fn is_immediate(&self, signed: &SignedRecord, decision: &ApprovableDecision) -> bool {
         // A change of the chain's rules or owners always waits. Cancelling a scheduled fork or
         // parameter change does not, so that a mistake can be stopped in time.
@@ -425,7 +429,8 @@ impl SeatChangeContext<'_> {
             return false;
         }
 
-        // A sealed validator needs a new epoch to vote again, and asks for it by approving.
+        // A validator that has stopped voting for a recovery ("sealed") needs a new epoch to vote
+        // again. It asks for one by approving the record.
         let is_requested_by_validator = self
             .validators
             .members()

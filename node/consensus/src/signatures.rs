@@ -83,8 +83,8 @@ struct SigningGuard {
 }
 
 impl SigningGuard {
-    /// Records a statement. Returns `false` if it contradicts an earlier one, or if its round is so
-    /// old that the guard cannot know.
+    /// Records a vote or proposal that is about to be signed. Returns `false` if it contradicts an
+    /// earlier one, or if its round is so old that the earlier ones have been forgotten.
     fn admit(&mut self, round: Round, kind: SignedMessageKind, message: &[u8]) -> bool {
         let is_full = self.digests_by_round.len() >= MAX_GUARDED_ROUNDS;
         let lowest_round = self
@@ -95,7 +95,7 @@ impl SigningGuard {
             return false;
         }
 
-        // The first statement of a kind in a round stays. Only the same message is admitted again.
+        // Remember only the first message of each kind in a round. A later one must be identical.
         let digest = Hash::sha256(message);
         let digests_of_round = self.digests_by_round.entry(round).or_default();
         let first_digest = *digests_of_round.entry(kind).or_insert(digest);
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn the_guard_forgets_its_oldest_rounds_and_nothing_is_signed_for_them() {
+    fn the_signer_forgets_its_oldest_rounds_and_then_refuses_to_sign_in_them() {
         let mut signer = ConsensusSigner::new(chain(), key(1));
         for round in 0..2 * u32::try_from(MAX_GUARDED_ROUNDS).unwrap() {
             assert!(signer.sign_vote(vote(round, None)).unwrap().is_some());

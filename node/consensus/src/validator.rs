@@ -154,14 +154,14 @@ impl Validator {
     }
 
     fn on_agent_input(&mut self, now: Now, input: AgentInput) -> Vec<Effect> {
-        // Only the agent's inputs carry the node's view. Keep the parts of it that are needed to
-        // judge a change of the validators when a block is built or checked.
+        // Only inputs for the agent carry `node_view`, which has the state of the peers. Save what
+        // is needed to judge a change of the validators later, when a block is built or checked.
         let node_view = &input.node_view;
         self.seat_outlook = PeerLivenessView::from(node_view);
         let connected_peers = node_view.connected_peers.iter().map(|peer| peer.key);
         self.driver.note_connected(connected_peers);
 
-        // The heartbeats share their wake-up timer with the agent.
+        // Heartbeats have no timer of their own. They are sent on the agent's `Wake` event.
         let mut effects = match input.event {
             AgentEvent::Wake => self.wake_heartbeats(now, node_view),
             _ => Vec::new(),
@@ -202,8 +202,8 @@ impl Validator {
         effects
     }
 
-    /// Returns how long the veto against a seal lasts, and how old the last heartbeats of a quorum
-    /// are.
+    /// Returns the veto period, for which this node refuses to stop voting for a recovery after the
+    /// chain's last sign of life, and the age of the last heartbeats from a quorum.
     fn veto_timing(&self, now: Now, node_view: &LocalView) -> SealVetoTiming {
         let Some(heartbeats) = &self.heartbeats else {
             return SealVetoTiming {
@@ -231,7 +231,8 @@ impl Validator {
         let block_bytes = self.driver.block_with_refusable_record(block)?;
         let signed = (self.agent.config().planned_record_in)(block_bytes)?;
 
-        // A record that this node first sees in a block has served none of its change delay.
+        // The delay before a change counts from when this node first saw the record. For a record
+        // that it first sees in this block, the delay starts now.
         let received_at = self.pending_records.received_at(&signed).unwrap_or(now);
         self.judge_change(now, &signed, received_at).err()
     }

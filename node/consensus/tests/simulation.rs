@@ -168,7 +168,7 @@ fn holds(seeds: u64, setup: impl Fn(u64) -> Setup) {
 
 /// Schedules that show the effect of a broken rule: the package `mutants` breaks the rules.
 #[test]
-fn the_schedules_of_the_mutation_tests_pass_with_all_rules_enabled() {
+fn the_fault_schedules_of_the_mutation_tests_pass_when_no_bug_is_injected() {
     holds(5, schedules::decided_alone);
     holds(5, schedules::two_liars_of_seven);
     holds(10, schedules::three_slow);

@@ -50,7 +50,7 @@ fn rekeyed(old: &EpochRecord, owner: u8, signer: Option<&Appointment>) -> EpochR
 }
 
 #[test]
-fn an_appointment_needs_a_charter_a_supermajority_and_a_bounded_generation_step() {
+fn appointing_an_authority_needs_owner_rules_on_chain_a_supermajority_and_no_big_jump_in_its_number() {
     let old = chartered();
     assert!(holds(&old, &appoint(&old, 1, &[1, 2, 3])));
     assert!(!holds(&genesis(), &appoint(&old, 1, &[1, 2, 3, 4])));
@@ -94,7 +94,7 @@ fn with_offline_keys_an_appointment_needs_both_the_owners_and_the_key_holders() 
 }
 
 #[test]
-fn an_appointment_survives_a_validator_swap_but_a_change_of_owners_only_if_anchored() {
+fn an_authority_appointment_outlasts_new_validators_but_new_owners_only_if_recorded_on_chain() {
     let old = chartered();
     let appointment = appoint(&old, 1, &[1, 2, 3]);
     let mut swapped = next(&old);
@@ -178,7 +178,7 @@ fn a_node_accepts_new_owners_only_if_the_previous_owners_approved_them() {
 }
 
 #[test]
-fn promises_to_an_unanchored_authority_lapse_once_new_owners_decide_a_block() {
+fn a_node_stops_obeying_an_authority_not_recorded_on_chain_once_a_block_is_decided_under_new_owners() {
     let (old, start) = (chartered(), |counter| RegistryStart {
         start_number: counter,
         id: StartId([1; 16]),
@@ -222,7 +222,7 @@ fn promises_to_an_unanchored_authority_lapse_once_new_owners_decide_a_block() {
 }
 
 #[test]
-fn the_byzantine_model_needs_the_byzantine_quorum() {
+fn the_byzantine_fault_model_is_allowed_only_with_the_byzantine_quorum_rule() {
     let old = chartered();
     let mut record = next(&old);
     charter(&mut record).fault_model = FaultModel::Byzantine;
@@ -234,7 +234,7 @@ fn the_byzantine_model_needs_the_byzantine_quorum() {
 }
 
 #[test]
-fn owners_in_an_adopted_block_count_only_if_an_honest_validator_vouches_for_them() {
+fn new_owners_in_a_block_finalised_by_a_recovery_count_only_if_an_honest_validator_confirms_them() {
     let (old, block) = (chartered(), Hash([5; 32]));
     let ballot = Ballot {
         start: RegistryStart {

@@ -106,7 +106,7 @@ fn refused(
 }
 
 #[test]
-fn a_draft_or_record_that_matches_its_statements_is_accepted() {
+fn a_recovery_draft_or_record_that_follows_from_the_survivors_statements_is_accepted() {
     let plain = draft(&[1, 2, 5, 6], None);
     assert_eq!(refused(H, &plain, None), (None, None));
     let adopting = draft(&[1, 2, 5, 6], Some(lock(0, 0, A, &[1, 2, 3])));
@@ -185,7 +185,7 @@ fn a_conflict_with_the_chain_is_reported_only_for_an_otherwise_valid_record() {
 
 /// Anybody can copy the prevotes for a block, and claim that it carries a planned record which this chain lacks.
 #[test]
-fn a_record_whose_lock_names_an_unknown_planned_epoch_is_rejected_without_a_conflict() {
+fn a_recovery_whose_locked_block_starts_an_unknown_epoch_is_rejected_without_stopping_the_node() {
     let mut carrying = lock(0, 0, A, &[1, 2, 3]);
     carrying.carried_record_epoch = Some(Epoch(1));
     let mut adopting = draft(&[1, 2, 5, 6], Some(carrying));
@@ -219,7 +219,7 @@ fn a_record_without_the_authority_signature_or_enough_acknowledgements_is_reject
 }
 
 #[test]
-fn a_record_is_rejected_if_its_adopted_block_is_missing_different_or_invalid() {
+fn a_recovery_record_is_rejected_if_the_block_it_finalises_is_missing_different_or_invalid() {
     let mut adopting = draft(&[1, 2, 5, 6], Some(lock(0, 0, A, &[1, 2, 3])));
     for (expected, block) in [
         ("behind", None),
@@ -239,7 +239,7 @@ fn a_record_is_rejected_if_its_adopted_block_is_missing_different_or_invalid() {
 }
 
 #[test]
-fn a_draft_is_rejected_if_a_higher_ballot_is_staged_or_it_is_too_large() {
+fn a_recovery_draft_is_rejected_if_too_large_or_if_the_node_has_stored_one_of_a_higher_ballot() {
     let mut good = draft(&[1, 2, 5, 6], None);
     let staged = |draft: &EpochRecord, ballots| {
         let placed = with(H, |view| {
@@ -258,7 +258,7 @@ fn a_draft_is_rejected_if_a_higher_ballot_is_staged_or_it_is_too_large() {
 }
 
 #[test]
-fn a_forced_record_needs_endorsements_and_the_owners_consent() {
+fn a_forced_recovery_needs_the_owners_to_accept_data_loss_and_to_endorse_its_validators() {
     let founder = |seed: u8| FoundingOwner {
         name: format!("org{seed}").parse().unwrap(),
         key: key(110 + seed).public(),
@@ -379,7 +379,7 @@ fn a_restart_is_accepted_only_at_the_head_and_with_new_validators() {
 }
 
 #[test]
-fn a_restart_needs_the_approval_of_offline_keys_and_then_conflicts_with_a_longer_chain() {
+fn a_chain_restart_below_the_head_counts_as_a_conflict_only_if_the_offline_keys_approved_it() {
     let mut signed = restart(|_| {});
     let hash = signed.record.hash(&CHAIN);
     let approval = |seed| Approval::new(&CHAIN, &ApprovableDecision::Record { hash }, &key(seed));

@@ -220,7 +220,7 @@ fn detects_a_registry_not_showing_rolled_back_validators_that_their_epoch_has_en
 }
 
 #[test]
-fn detects_a_registry_withholding_proofs_of_progress_from_a_refused_validator() {
+fn detects_a_registry_not_showing_a_validator_that_it_refuses_how_far_the_chain_has_got() {
     finds(OfRegistry::RefusedShownNothing, "agreement", 400, |seed| {
         but(
             &["double_sign", "frontier", "records", "seals"],
@@ -263,7 +263,7 @@ fn detects_a_node_that_overlooks_or_forgets_that_its_disk_was_rolled_back() {
 }
 
 #[test]
-fn detects_unreported_halts_and_repairs_that_wait_for_a_healthy_chain() {
+fn detects_a_halt_going_unreported_or_a_registry_delaying_its_repair_until_the_chain_is_healthy() {
     finds(
         Mutant::HangUnreported,
         "progress",
@@ -387,7 +387,7 @@ fn detects_validators_granting_a_leader_unlimited_extended_rounds_for_heavy_bloc
 // Lost quorums: rules of a node.
 
 #[test]
-fn detects_a_seal_that_is_reported_but_not_logged() {
+fn detects_a_validator_confirming_that_it_sealed_an_epoch_without_logging_the_seal() {
     finds(
         Mutant::SealNotLogged,
         "seals",
@@ -447,7 +447,7 @@ fn detects_early_sealing_without_proof_that_the_missing_validators_are_gone() {
 }
 
 #[test]
-fn detects_a_seal_veto_that_ignores_live_heartbeats_or_counts_replayed_or_sealed_ones() {
+fn detects_a_validator_misjudging_from_heartbeats_whether_the_chain_is_alive_before_a_recovery() {
     finds(
         Mutant::ContactIgnored,
         "sealed",
@@ -498,7 +498,7 @@ fn detects_a_node_obeying_a_registry_that_should_be_fenced() {
 }
 
 #[test]
-fn detects_a_node_promising_a_ballot_before_it_checks_its_seal_veto() {
+fn detects_a_node_committing_to_a_recovery_ballot_before_checking_that_the_chain_has_halted() {
     finds(Mutant::PromisedBeforeVeto, "progress", 5, thefts::sabotaged);
 }
 
@@ -520,7 +520,7 @@ fn detects_a_node_still_voting_after_a_valid_record_contradicts_its_chain() {
 }
 
 #[test]
-fn detects_a_forced_recovery_accepted_without_a_sealed_survivor() {
+fn detects_a_node_accepting_a_forced_recovery_for_which_no_old_validator_has_stopped_voting() {
     finds(OfAll::ForcedUnfounded, "progress", 5, thefts::sabotaged);
 }
 
@@ -543,7 +543,7 @@ fn detects_a_planned_record_that_bypasses_the_owners_control_of_their_seats() {
 }
 
 #[test]
-fn detects_an_appointed_registry_that_lacks_owner_approval_or_drops_a_staged_draft() {
+fn detects_a_new_registry_acting_without_owner_approval_or_dropping_an_unfinished_recovery() {
     finds(OfAll::AnybodyAppoints, "appointment", 2, charters::minority);
     finds(
         OfAll::AnybodyAppoints,
@@ -601,7 +601,7 @@ fn detects_a_recovery_giving_one_owners_seat_to_another() {
 }
 
 #[test]
-fn detects_a_registry_takeover_without_an_appointment() {
+fn detects_nodes_accepting_a_takeover_by_a_registry_that_nobody_appointed() {
     finds(OfAll::TakeOverUnappointed, "progress", 5, thefts::intruded);
 }
 
@@ -611,7 +611,7 @@ fn detects_a_validator_obeying_a_stop_directive_on_a_chain_with_offline_keys() {
 }
 
 #[test]
-fn detects_a_stolen_key_raising_start_counters_until_no_new_registry_is_accepted() {
+fn detects_a_key_thief_raising_the_registry_run_number_until_nodes_accept_no_new_registry() {
     finds(OfAll::StartsRatchet, "progress", 10, thefts::usurped);
 }
 
@@ -636,7 +636,7 @@ fn detects_a_recovery_ignoring_the_record_that_survivors_are_locked_on() {
 }
 
 #[test]
-fn detects_a_registry_adopting_a_reported_record_that_only_the_authority_signed() {
+fn detects_a_registry_trusting_an_epoch_record_from_a_node_on_the_authoritys_signature_alone() {
     finds(OfRegistry::ReportBelieved, "progress", 5, thefts::forged);
 }
 
@@ -668,7 +668,7 @@ fn detects_a_validator_rejecting_a_set_change_that_a_quorum_has_prevoted_for() {
 }
 
 #[test]
-fn detects_votes_for_changes_signed_by_a_replaced_authority_key() {
+fn detects_validators_voting_for_an_epoch_record_that_a_replaced_authority_key_signed() {
     finds(Mutant::ReplacedObeyed, "authority", 5, thefts::replaced);
 }
 
@@ -705,7 +705,7 @@ fn detects_a_reward_change_without_the_approval_of_the_offline_keys() {
 }
 
 #[test]
-fn detects_a_short_form_signature_accepted_for_an_altered_record_or_before_adoption() {
+fn detects_a_short_form_signature_accepted_for_an_altered_record_or_before_the_chain_enables_them() {
     use sim::faults::ShortSigned::{Adoption, Altered, GasLimit};
     let altered = |seed| schedules::short_signed(seed, &[Adoption, Altered]);
     finds(OfAll::ShortFormWithoutDigest, "approval", 3, altered);
@@ -732,7 +732,7 @@ fn detects_a_survivor_not_reporting_its_lock_from_a_later_round() {
 // Lost quorums: rules of a registry.
 
 #[test]
-fn detects_a_recovery_by_a_registry_that_no_quorum_has_met_since_its_start() {
+fn detects_a_registry_recovering_the_chain_before_a_quorum_of_nodes_has_accepted_its_current_run() {
     finds(
         OfRegistry::UnmetStart,
         "copies",
@@ -883,7 +883,7 @@ fn detects_a_replica_trusting_an_etcd_restored_from_a_snapshot() {
 }
 
 #[test]
-fn detects_a_node_removal_or_erasure_that_is_revoked_not_stored_or_hits_a_seated_node() {
+fn detects_a_registry_undoing_a_node_removal_or_removing_a_validator_or_erasing_data_unrecorded() {
     let setup = failovers::late_removal;
     finds(OfRegistry::RemovalRevoked, "doomed", 3, setup);
     let setup = failovers::stopped_in_the_draft;
@@ -938,7 +938,7 @@ fn detects_a_registry_accepting_unverified_evidence_of_equivocation() {
 }
 
 #[test]
-fn detects_repeated_replacements_when_each_successor_also_loses_its_votes() {
+fn detects_repeated_replacements_when_the_votes_of_each_new_validator_also_fail_to_arrive() {
     let setup = lost_votes::lost_in_a_zone;
     finds(OfRegistry::SeriesContinued, "series", 3, setup);
 }
@@ -950,7 +950,7 @@ fn detects_live_validators_replaced_without_a_rate_limit() {
 }
 
 #[test]
-fn detects_a_validator_with_lost_votes_replaced_before_one_that_is_down() {
+fn detects_a_registry_replacing_a_validator_whose_votes_do_not_arrive_before_one_that_is_down() {
     let setup = lost_votes::lost_and_gone;
     finds(OfRegistry::SilentBeforeGone, "order", 8, setup);
 }
@@ -989,7 +989,7 @@ fn detects_a_registry_forgetting_which_old_blocks_the_chain_must_retain() {
 }
 
 #[test]
-fn detects_pruning_permitted_before_the_full_copies_are_confirmed_and_complete() {
+fn detects_a_registry_permitting_pruning_before_enough_nodes_are_confirmed_to_keep_every_block() {
     finds(
         OfRegistry::PromiseNotAwaited,
         "permits",

@@ -95,20 +95,22 @@ impl LocalView {
         Some(self.head.certificate.as_ref()?.epoch)
     }
 
-    /// Returns the draft that is already staged, if it forbids this node to stage `draft`.
+    /// Returns the draft of a recovery record that this node has already stored ("staged"), if that
+    /// forbids the node to store and acknowledge `draft`.
     ///
     /// Under the Byzantine fault model a node acknowledges only one draft for a lost epoch, because
     /// the registry may have signed the first draft and shown that record only to other nodes.
     pub(super) fn conflicting_staged_draft(&self, draft: &EpochRecord) -> Option<&EpochRecord> {
         let staged = &*self.staged_draft.as_ref()?.draft;
 
-        // A draft no longer binds the node once the chain has grown past the draft's base.
+        // The staged draft would take effect above its base block. Once the chain has grown past
+        // that block, the draft is obsolete and forbids nothing.
         let is_still_binding = is_staged_draft_binding(&self.validators, staged)
             && staged.base_height >= self.head.height;
 
         let may_replace_staged = match draft.kind {
-            // A forced draft needs the same predecessor and no lower base, so that it binds the
-            // node for at least as long as the staged draft would have.
+            // The draft of a forced recovery may replace the staged one, but only with the same
+            // predecessor and no lower base. It then blocks other drafts for at least as long.
             RecordKind::Forced => {
                 draft.predecessor_hash == staged.predecessor_hash
                     && draft.base_height >= staged.base_height

@@ -84,8 +84,8 @@ pub struct AgentConfig {
 }
 
 impl AgentConfig {
-    /// Returns the node's promises as they are once it has accepted a registry. The registry
-    /// introduces itself with all the `starts` in its store, the current one last.
+    /// Returns the node's updated promises, its record of which registry it obeys, after accepting
+    /// a registry. `starts` lists all runs of that registry in its store, the current one last.
     ///
     /// # Errors
     /// Returns why the registry is refused.
@@ -97,8 +97,8 @@ impl AgentConfig {
     ) -> Result<RegistryPromises, PromiseRefusal> {
         let promises = node_view.binding_promises();
 
-        // The rules for a takeover depend on who can replace the authority: the holders of offline
-        // keys, the owners under their charter, or nobody.
+        // The rules for accepting a registry depend on who can replace its authority key: the
+        // holders of offline keys, the owners (if they have a charter that allows it), or nobody.
         if self.seat_rules.authorities.offline_keys.is_some() {
             promises.accept_registry_with_offline_keys(node_view.mandate, starts, take_over)
         } else if node_view.validators.charter().is_some() {

@@ -72,8 +72,8 @@ impl SealHandler<'_> {
         self.driver.sealed_epoch() >= Some(epoch)
     }
 
-    /// Checks that this node may obey a directive to seal `epoch`, or to preview that seal, and
-    /// that the node counts as a survivor.
+    /// Checks that this node may obey a directive to seal `epoch` (to stop voting in it for good),
+    /// or a dry run of that directive, and that the node's data is intact enough for a recovery.
     pub(super) fn check_may_obey(
         &self,
         promises: &RegistryPromises,
@@ -129,8 +129,9 @@ impl SealHandler<'_> {
         })
     }
 
-    /// Checks that the chain appears to have halted, and that this node can state its lock. An
-    /// epoch that is already sealed passes without these checks.
+    /// Checks that this node may seal `epoch`, that is, stop voting in it for good: the chain must
+    /// appear to have halted, and the node must be able to report its lock. An epoch that is
+    /// already sealed passes without these checks.
     pub(super) fn check_may_seal(
         &self,
         ballot: Ballot,
@@ -144,8 +145,8 @@ impl SealHandler<'_> {
             return Err(veto.into());
         }
 
-        // Try to build the statement first. A node that cannot state its lock is of no use to the
-        // recovery, so sealing would take its vote away for nothing.
+        // Build the node's report for the recovery, only to see whether that fails. A node that
+        // cannot report its lock is of no use there, and would give up its vote for nothing.
         self.statement(ballot, epoch)?;
         Ok(())
     }
@@ -173,8 +174,8 @@ impl SealHandler<'_> {
             );
             effects.extend(self.driver.seal(epoch));
 
-            // A driver that has failed, or has not started, ignores the call. The node must not
-            // sign a statement then, because the statement asserts that the seal is in its log.
+            // A driver that has failed, or has not started, ignores `seal`. The node must not sign
+            // a statement then, because the statement asserts that the seal is in its log.
             if !self.has_sealed(epoch) {
                 return Err(DirectiveError::Stopping);
             }
@@ -197,7 +198,8 @@ impl SealHandler<'_> {
             .map_err(DirectiveError::LostLock)
     }
 
-    /// Returns why the chain may still be alive, in which case this node refuses to seal.
+    /// Returns why the chain may still be alive, in which case this node refuses to seal (to stop
+    /// voting so that a recovery can proceed).
     fn veto(&self) -> Option<SealVetoReason> {
         if mutant!(VetoIgnored) {
             return None;

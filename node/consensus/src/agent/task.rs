@@ -76,14 +76,14 @@ impl AgentTaskKind {
         handover.is_base_adopted.then_some(handover.base_block_hash)
     }
 
-    /// Returns the nodes that should hold the adopted block.
+    /// Returns the nodes that should hold the adopted block, the one that the recovery makes final.
     fn adopted_block_holders(&self) -> Vec<PublicKey> {
         match self {
             Self::Stage {
                 peers_with_block: holders,
                 ..
             } => holders.clone(),
-            // Every node that acknowledged the record's draft has staged the block with it.
+            // A node acknowledges a draft only after it has stored both the draft and the block.
             Self::Activate { record, .. } => record
                 .acknowledgements
                 .iter()
@@ -157,8 +157,9 @@ impl SingleTaskSlot {
     ) -> Option<NextTaskStep> {
         let task = self.running_task.take_if(|task| task.id == task_id)?;
 
-        // Fetching helps only if the adopted block is the one block that this node lacks. A node
-        // that is further behind has to sync first.
+        // The attempt may have failed only for lack of the block that the recovery makes final
+        // ("adopts"). Fetch that block if it is directly above the head and has not been fetched
+        // yet. A node that is further behind has to sync first.
         if let Err(RecordRejection::ChainBehind {
             record_base_height: base,
             local_head_height: head,

@@ -207,7 +207,7 @@ fn refusal(effects: Vec<Effect>) -> Option<&'static str> {
 
 /// Directives that are refused and leave no promise behind.
 #[test]
-fn a_refused_directive_leaves_no_promise_and_no_seal() {
+fn a_node_that_refuses_a_directive_neither_promises_its_ballot_nor_seals_the_epoch() {
     type Change = fn(&mut Bench);
     let seal = |attempt| {
         move |_: &Bench| Directive::Seal {
@@ -292,7 +292,7 @@ fn a_refused_directive_leaves_no_promise_and_no_seal() {
 }
 
 #[test]
-fn a_seal_is_vetoed_while_the_chain_may_be_alive() {
+fn a_validator_refuses_to_seal_its_epoch_while_the_chain_may_be_alive() {
     let peer = |number| ConnectedPeer {
         key: key(number).public(),
         height: Height(4),
@@ -319,7 +319,7 @@ fn a_seal_is_vetoed_while_the_chain_may_be_alive() {
 }
 
 #[test]
-fn promise_and_seal_are_durable_before_the_answer() {
+fn a_node_stores_the_ballot_and_its_seal_durably_before_it_answers_a_seal_directive() {
     let mut bench = Bench::new();
     let effects = bench.seal(3);
     let places = [
@@ -347,7 +347,7 @@ fn promise_and_seal_are_durable_before_the_answer() {
 }
 
 #[test]
-fn a_missing_adopted_block_is_fetched_once_and_stale_task_results_are_ignored() {
+fn a_node_fetches_the_block_a_recovery_finalises_only_once_and_ignores_results_of_ended_tasks() {
     let mut bench = Bench::new();
     let draft = Box::new(record(&bench, true));
     let order = || Directive::Stage {
@@ -544,7 +544,7 @@ fn a_gossiped_record_padded_with_excess_signatures_is_ignored_without_verificati
 
 /// A peer passes on a record that was refused: only where no registry would sign it is the authority accused.
 #[test]
-fn an_invalid_gossiped_record_is_blamed_on_the_authority_only_if_it_signed_the_fault() {
+fn an_invalid_gossiped_record_is_blamed_on_the_authority_only_if_the_fault_is_in_the_signed_part() {
     use GossipJudgement::{Ignore, Reject};
     let unknown = RecoveryDraftError::Obstacle(RecoveryObstacle::UnknownEpoch(EPOCH));
     for (why, accused, judgement) in [

@@ -58,7 +58,8 @@ impl AgentTurn<'_> {
                 approvals,
             } => self.on_approvals_received(record_hash, &approvals),
             AgentEvent::StagingFinished { task_id, outcome } => {
-                // Both kinds of task share one result type. For a draft, only `Ok` or `Err` counts.
+                // Staging shares its handler with activation, which needs an `ActivationOutcome`.
+                // The value is a dummy: for staging, only `Ok` or `Err` counts.
                 self.on_attempt_finished(
                     task_id,
                     outcome.map(|()| ActivationOutcome::NewlyInForce),
@@ -189,8 +190,9 @@ impl AgentTurn<'_> {
         recovery.sealed_epoch = self.driver.sealed_epoch();
         recovery.staged.clone_from(&self.node_view.staged_draft);
 
-        // If the locked block carries a planned record, the statement gives only its number. The
-        // registry needs the record itself, because adopting that block changes the validator set.
+        // The node's statement names the block that it is locked on, and only the epoch number of a
+        // validator change in that block. Attach the whole record of that change, which the
+        // registry needs if the recovery makes the block final.
         let has_statement = recovery.seal_preview.is_some() || recovery.statement.is_some();
         if has_statement {
             let locked_block = self.driver.lock().and_then(|lock| lock.bytes);
@@ -240,9 +242,11 @@ impl AgentTurn<'_> {
         }
     }
 
-    /// Adopts these promises, and has them stored before any later effect is performed.
+    /// Replaces the node's promises, which say which registry and recovery attempt it obeys, and
+    /// has them stored before any later effect is performed.
     fn persist_promises(&mut self, promises: RegistryPromises) {
-        // Compare with the disk too: it may still hold promises that have lapsed.
+        // The promises in memory may differ from those on disk, which can still name a registry
+        // whose appointment has lapsed. So skip the write only if the new ones equal both.
         let is_unchanged = promises == self.promises && promises == self.node_view.stored_promises;
         if is_unchanged {
             return;
@@ -280,7 +284,8 @@ impl AgentTurn<'_> {
         Ok(DirectiveSuccess::SealPreviewed)
     }
 
-    /// Seals `epoch` under this ballot, and puts the signed statement into `recovery`.
+    /// Stops voting in `epoch` for good ("seals" it) for the recovery attempt `ballot`, and puts
+    /// this node's signed statement of its head and lock into `recovery`.
     fn seal(
         &mut self,
         ballot: Ballot,
@@ -297,8 +302,9 @@ impl AgentTurn<'_> {
             self.persist_promises(new_promises);
         }
 
-        // Check the veto before storing the promise. Otherwise a directive with a high ballot could
-        // make this node refuse all lower ballots, even though the chain is alive.
+        // The promise makes this node refuse all lower ballots. Store it only after
+        // `check_may_seal` has found that the chain seems halted. Otherwise a directive with a high
+        // ballot could block later recoveries even while the chain is alive.
         let (handler, _) = self.seal_handler();
         handler.check_may_seal(ballot, epoch)?;
         self.persist_promises(new_promises);
@@ -309,7 +315,8 @@ impl AgentTurn<'_> {
         Ok(DirectiveSuccess::Sealed(epoch))
     }
 
-    /// Starts the task that stages a draft, or returns why the draft is refused.
+    /// Starts the task that verifies and stores ("stages") the draft of a recovery record, or
+    /// returns why the draft is refused.
     fn start_staging(
         &mut self,
         ballot: Ballot,
@@ -336,8 +343,8 @@ impl AgentTurn<'_> {
             return Err(DirectiveError::OtherDraftStaged(staged.number));
         }
 
-        // Only check the ballot here. It is promised together with the acknowledgement, after the
-        // task has verified the statements in the draft, so that a bad draft leaves no promise.
+        // Check the ballot, the number of this recovery attempt, but do not yet promise to refuse
+        // lower ones. That follows once the draft is verified, so that a bad draft blocks nothing.
         self.promises.check(&ballot)?;
 
         if mutant!(StagedTooLate) {
@@ -388,8 +395,8 @@ impl AgentTurn<'_> {
         work: AgentTaskKind,
         outcome: Result<ActivationOutcome, DirectiveError>,
     ) {
-        // The record builds on a block above this node's head. Start sync, so that a later attempt
-        // finds the chain at the record's base.
+        // The record builds on a block above this node's head. Sync up to that block, so that a
+        // later attempt can succeed.
         if let Err(DirectiveError::Misplaced(RecordRejection::ChainBehind {
             record_base_height: base,
             ..
@@ -444,14 +451,16 @@ impl AgentTurn<'_> {
         self.answer_with_recovery_state(ticket, recovery, Some(epoch), outcome);
     }
 
-    /// Promises the ballot, and puts this node's acknowledgement of a staged draft into `recovery`.
+    /// Promises to refuse recovery attempts below `ballot`, and puts into `recovery` this node's
+    /// signed confirmation that it has stored the draft.
     fn acknowledge(
         &mut self,
         ballot: Ballot,
         draft: &EpochRecord,
         recovery: &mut RecoveryAnswer,
     ) -> Result<DirectiveSuccess, DirectiveError> {
-        // The ballot was checked before staging, but a higher one may have been promised since.
+        // This can fail although the ballot was checked before the draft was stored: the node may
+        // have promised a higher ballot in the meantime.
         let promises = self.promises.promise(&ballot)?;
         self.persist_promises(promises);
 
@@ -548,7 +557,8 @@ impl AgentTurn<'_> {
     fn on_gossiped_record(&mut self, from: PublicKey, signed: SignedRecord, ticket: ReplyTicket) {
         if signed.is_padded() {
             // The record has more signatures than there can be signers, so do not spend time on
-            // verifying them. Do not blame the peer either: sync may have given it this copy.
+            // verifying them. Do not blame the peer either: it may have received the record in this
+            // form while syncing.
             self.report_judgement(ticket, GossipJudgement::Ignore);
         } else if signed.record.kind.takes_effect_between_blocks() {
             self.on_gossiped_recovery_record(from, signed, ticket);

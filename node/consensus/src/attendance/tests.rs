@@ -52,7 +52,7 @@ fn no_validator_is_missing_before_the_first_vote_arrives() {
 }
 
 #[test]
-fn a_late_vote_counts_within_two_heights_or_one_second_even_for_nil() {
+fn a_late_vote_even_for_nil_counts_as_attendance_within_two_heights_or_one_second() {
     // (present height, time since the vote's height ended, height of the vote, counts)
     let table = [
         (10, 0, 10, true),
@@ -140,7 +140,7 @@ fn a_vote_for_a_height_far_ahead_does_not_mark_other_validators_as_missing() {
 }
 
 #[test]
-fn an_own_vote_marks_peers_as_unanswered_but_not_as_missing() {
+fn a_nodes_own_vote_marks_its_peers_as_behind_this_node_but_not_as_behind_each_other() {
     let mut attendance = attendance();
     let own = vote(1, 10, Some(1));
     attendance.note_own_vote(ms(100), None);

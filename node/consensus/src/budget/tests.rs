@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn the_budget_halves_after_an_overrun_and_recovers_slowly() {
+fn the_time_budget_for_building_halves_after_a_block_executes_too_slowly_and_recovers_gradually() {
     let ms = Duration::from_millis;
     let mut budget = BuildBudget::new(&ConsensusTiming::default());
     assert_eq!(budget.in_round(Round(0)), ms(150));
@@ -49,7 +49,7 @@ fn rounds_without_a_proposal_do_not_shrink_the_budget() {
 }
 
 #[test]
-fn a_failed_proposal_halves_the_budget_only_within_eight_heights_of_another() {
+fn a_failed_proposal_halves_the_build_time_budget_only_within_eight_heights_of_another_failure() {
     for (between, expected) in [(0, 75), (7, 75), (8, 150)] {
         let mut heights = vec![FirstRoundOutcome::ProposalFailed];
         heights.resize(1 + between, FirstRoundOutcome::Decided);

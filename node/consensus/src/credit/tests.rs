@@ -13,7 +13,7 @@ fn drain(credit: &mut PauseSkipCredit, now: Now) -> u32 {
 }
 
 #[test]
-fn the_credit_refills_by_one_block_per_pause_up_to_its_maximum() {
+fn the_allowance_for_skipping_pauses_grows_by_one_block_per_pause_length_up_to_its_maximum() {
     let mut credit = PauseSkipCredit::new(PAUSE);
     for (ms, blocks) in [(0, 120), (249, 0), (250, 1), (10_250, 40), (900_000, 120)] {
         let now = Duration::from_millis(ms);
@@ -22,14 +22,14 @@ fn the_credit_refills_by_one_block_per_pause_up_to_its_maximum() {
 }
 
 #[test]
-fn blocks_beyond_the_credit_leave_no_debt() {
+fn the_allowance_for_skipping_pauses_never_falls_below_zero() {
     let mut credit = PauseSkipCredit::new(PAUSE);
     credit.spend(Now::ZERO, u64::MAX);
     assert_eq!(drain(&mut credit, PAUSE), 1);
 }
 
 #[test]
-fn only_consecutive_pauses_without_late_arrivals_refill_the_whole_credit() {
+fn the_allowance_for_skipping_pauses_is_refilled_only_after_consecutive_pauses_with_no_late_transaction() {
     let ms = Duration::from_millis;
     for (case, length, quiet, is_futile) in [
         ("an arrival at its start", 250, Some(245), true),

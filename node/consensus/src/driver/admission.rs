@@ -25,7 +25,8 @@ const MAX_HASHED_BLOCKS: usize = 3;
 /// Returns whether a message is authenticated before it is used.
 pub(super) fn requires_authentication(position: MessagePosition, message: &Message) -> bool {
     match position {
-        // The driver knows only the validators of the current epoch.
+        // The driver knows only the validators of the current epoch, so it cannot authenticate a
+        // message of another epoch.
         MessagePosition::OlderEpoch | MessagePosition::NewerEpoch => false,
         // A vote for a decided height still shows that its author is alive. The certificates and
         // blocks of such a height are useless, expensive to check, and can be replayed by any peer.
@@ -81,8 +82,8 @@ impl Driver {
             return false;
         }
 
-        // Only received proposals are listed. A known block in a round without any is taken to be
-        // this node's own proposal.
+        // `proposed_hashes` lists only proposals from peers. If it has none for the round, the
+        // block, which this node holds, is taken to be this node's own proposal.
         let proposed_hashes = current.proposed_hashes.get(&vote.round);
         proposed_hashes.is_none_or(|hashes| *hashes == [block])
     }
@@ -92,8 +93,8 @@ impl Driver {
     pub fn may_send_directly(&self, message: &Message) -> bool {
         match &message.payload {
             Payload::Vote(_) => true,
-            // If a validator has not voted lately, the proposer may be leaving it out. That
-            // validator then depends on relays for the block.
+            // If a validator has not voted lately, the proposer may be withholding proposals from
+            // it. That validator then gets the block only if others relay it.
             Payload::Proposal { .. } => {
                 message.round() == Round(0)
                     && self.attendance.have_all_voted_recently(message.height())
@@ -170,8 +171,9 @@ impl Driver {
         let proposal = &signed.proposal;
         let is_current_height = position == MessagePosition::Current;
 
-        // The order of proposers depends on the previous block. A peer at an earlier height does
-        // not know that order and relays the proposal in good faith, so the peer is not penalised.
+        // Ignore a proposal from the wrong proposer, but do not penalise the peer that relayed it.
+        // The order of proposers depends on the previous block, so a peer at an earlier height
+        // cannot know that order.
         if is_current_height && self.proposer_of(proposal.round) != Some(proposal.proposer) {
             return MessageAdmission::Ignore("not the proposer of the round");
         }
@@ -208,7 +210,7 @@ impl Driver {
             return MessageAdmission::Ignore("of a round far ahead");
         }
 
-        // A block for which a quorum has voted is always admitted, because it may be decided.
+        // A block with a quorum of votes is exempt from the limit, because it may be decided.
         let is_within_limit = current
             .proposed_hashes
             .get(&proposal.round)
@@ -247,8 +249,9 @@ impl Driver {
             return MessageAdmission::Accept;
         }
 
-        // An oversized block need not be the sender's fault. An epoch record may raise the size
-        // limit for a later height, or the sender may still be at a height with a higher limit.
+        // Ignore an oversized block without blaming the sender, if another size limit may apply to
+        // it. An epoch record may raise the limit for a later height, or the sender may still be at
+        // a height with a higher limit.
         let is_oversized = bytes.len() > self.config.max_block_bytes;
         let may_fit_another_limit =
             !is_current_height || bytes.len() <= self.highest_max_block_bytes;

@@ -35,15 +35,16 @@ impl Driver {
         };
         current.awaits_block_for = Some(round);
 
-        // The log may contain the proposal for this round. If it does not, the block is requested
-        // again at the end of the replay.
+        // Build nothing while the log is replayed, because it may contain this round's proposal. If
+        // it does not, the block is requested again at the end of the replay.
         if self.is_replaying() {
             return;
         }
 
         let mut delay = self.pace.gather_time_left(self.now);
         if self.has_only_heavy_work {
-            // Until the next heavy round is allowed, every block will be empty. Slow those down.
+            // Only heavy (very slow) transactions wait, and they need a special, longer round.
+            // Until the next such round is allowed, every block will be empty, so delay this one.
             let propose_timeout = timeout(&self.config.timing, TimerKind::Propose, round);
             let max_delay = propose_timeout / EMPTY_BLOCK_DELAY_DIVISOR;
             let until_heavy_round = self.heavy_rounds.pause_left(self.now);
@@ -105,7 +106,8 @@ impl Driver {
         }
     }
 
-    /// Extends round 0 for the heavy block that `builder` has announced, if it is the leader.
+    /// Extends round 0 if `builder` is the leader. It has announced a heavy block, one whose
+    /// transaction is too slow for the ordinary timeouts.
     pub(super) fn start_heavy_round(
         &mut self,
         height: Height,
@@ -122,8 +124,8 @@ impl Driver {
             return Ok(());
         }
 
-        // Without this limit, a Byzantine leader could stall the chain by announcing a heavy block
-        // at every height.
+        // Heavy rounds are rate-limited. Otherwise a Byzantine leader could stall the chain by
+        // announcing a heavy block at every height.
         if !self.heavy_rounds.may_follow(self.now, height) {
             return Ok(());
         }
@@ -137,7 +139,8 @@ impl Driver {
         self.start_if_idle()
     }
 
-    /// Gives up the heavy block if round 0 has ended without a decision.
+    /// Gives up a heavy block, which needs the extended timeouts of round 0, if that round has
+    /// ended without a decision.
     pub(super) fn review_heavy_round(&mut self) {
         let has_failed = self.heavy_rounds.is_running() && self.round() > Some(Round(0));
         if !has_failed {
@@ -162,8 +165,8 @@ impl Driver {
             self.effects.push(Effect::CancelBuild { height, round });
         }
 
-        // If this node proposes in the new round, its build could not start while the heavy block
-        // was in the way. Start it now.
+        // If this node proposes in the new round, `start_build` did nothing while the heavy block
+        // was being built or waiting to be proposed. So call it again.
         if let Some(round) = current.awaits_block_for
             && round > Round(0)
         {

@@ -53,10 +53,10 @@ pub(super) struct RunningBlockCheck {
 }
 
 impl Driver {
-    /// Adapts the running check to the current round and votes. Cancels a check that is no longer
-    /// useful, and starts the next one.
+    /// Adapts the running check (the execution of a proposed block) to the current round and votes.
+    /// Cancels a check that is no longer useful, and starts the next one.
     pub(super) fn review_checks(&mut self) {
-        // A replay takes its verdicts from the log.
+        // While the log is replayed no block is executed, because the log holds the results.
         if self.is_replaying() {
             return;
         }
@@ -70,7 +70,8 @@ impl Driver {
             return;
         };
 
-        // If the core has moved to another round since the last review, close the previous round.
+        // If the core has moved to another round since the last call, draw the lessons of the round
+        // that ended: raise the timeouts if execution was slow, and report a withheld block.
         if current.last_reviewed_round != Some(round) {
             let ended_round = current.last_reviewed_round.unwrap_or_default();
             let propose_timeout = timeout(&self.config.timing, TimerKind::Propose, ended_round);
@@ -184,8 +185,8 @@ impl Driver {
             return None;
         }
 
-        // Once the block has a quorum, other validators may be locked on it. Refusing the record
-        // then could keep the height from ever being decided.
+        // Once the block has a quorum, other validators may be locked on it. If this node still
+        // refused the record, the height might never be decided.
         let has_quorum = check.has_quorum_of_votes || current.core.has_quorum_for(block);
         if has_quorum && !mutant!(BackedChangeJudged) {
             return None;
@@ -320,7 +321,8 @@ impl CurrentHeight {
             return;
         };
 
-        // A round without a quorum would have failed however long its timeouts were.
+        // Raise nothing if less than a quorum took part: such a round would have failed however
+        // long its timeouts were.
         let other_participants = self
             .highest_round_seen
             .iter()

@@ -43,11 +43,13 @@ impl Driver {
             _ => return configured_timeout,
         };
 
-        // The extension is zero unless this is a heavy round.
+        // A block with a heavy (very slow) transaction gets extra time in round 0. For any other
+        // block, the extension is zero.
         let heavy_extension = match (kind, round) {
             (TimerKind::Propose, Round(0)) => self.heavy_rounds.time_left(self.now),
             // A validator whose prevote is needed may take twice as long as the others to execute
-            // the block. So wait as long again as the round has taken, within its time limit.
+            // the block. So add the time that the round has taken so far, but no more than is left
+            // of the heavy round's time limit.
             (TimerKind::Prevote, Round(0)) => self
                 .heavy_rounds
                 .elapsed(self.now)
@@ -61,8 +63,8 @@ impl Driver {
             return duration;
         }
 
-        // Slow executions override the configured maximum. Otherwise a block that takes longer than
-        // the longest round could never be decided.
+        // `min_step_timeout` grows with slow executions, and overrides the configured maximum.
+        // Otherwise a block that takes longer than the longest round could never be decided.
         duration.max(current.min_step_timeout)
     }
 

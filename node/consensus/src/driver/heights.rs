@@ -46,8 +46,9 @@ impl Driver {
     ) -> Result<(), FatalError> {
         self.restore_votes_and_seals(&records);
 
-        // The amnesia check compares the answers of the peers with this node's highest logged vote
-        // at the undecided height.
+        // To detect a log that has lost votes, the amnesia check asks peers for the highest vote
+        // that they hold from this node. It compares that with the highest own vote logged at this
+        // height.
         let me = self.signer.public_key();
         let height_and_epoch = (start.height, start.validators.epoch());
         let highest_own_vote = records
@@ -137,7 +138,8 @@ impl Driver {
                 self.build_budget.note_decided_height(outcome);
             }
 
-            // The certificate may contain a precommit of this node's key that the log lacks.
+            // If the certificate has a precommit of this node's key that the log lacks, the log has
+            // lost votes, and the node must stop voting.
             if let Some(vote) = head_certificate.precommit_of(&self.signer.public_key()) {
                 self.check_own_vote(vote);
             }
@@ -211,7 +213,8 @@ impl Driver {
         self.suspected_validators
             .retain(|key| start.validators.contains(key));
 
-        // This core does not sign. It is replaced when the height opens.
+        // This core is a stand-in that does not sign. `try_open_height` replaces it once it is
+        // known whether this node may sign at this height.
         let committee = Committee::new(&start, self.config.leader_terms);
         let core = TendermintCore::new(height, committee.clone(), &self.signer, false);
 
@@ -249,8 +252,8 @@ impl Driver {
             unproposed_block,
         });
 
-        // Peers may have been seen beyond the new height too, and the timer for that was cancelled
-        // with all the others.
+        // Peers may be ahead of the new height too. The timer that would start a sync was cancelled
+        // above with all the others, so decide again whether to sync.
         let retry_after = self.rebroadcast_interval();
         let action = self.sync_trigger.on_new_height(height, retry_after);
         self.react_to_peers_ahead(action);
@@ -258,8 +261,9 @@ impl Driver {
         self.try_open_height(now)
     }
 
-    /// Opens the current height, if it is now known whether this node may sign there. Does nothing
-    /// if the height is already open. A height of a sealed epoch is closed instead.
+    /// Opens the current height, that is, lets consensus run there, once it is known whether this
+    /// node may sign. Does nothing if the height is already open. If the node has sealed the epoch
+    /// (promised to stop voting in it), the height is closed instead.
     pub(super) fn try_open_height(&mut self, now: Now) -> Result<(), FatalError> {
         if self.is_sealed() {
             self.close_sealed_height();
@@ -278,8 +282,8 @@ impl Driver {
         };
 
         // If the log has lost records of this height, this node may already have proposed in round
-        // 0. The amnesia check cannot reveal that, because peers answer only with votes, and that
-        // proposal precedes the first vote. So the node must not propose in round 0 again.
+        // 0, so it must not propose there again. Asking the peers cannot settle this: they report
+        // only votes, and that proposal precedes the first vote.
         let position = (current.start.validators.epoch(), current.start.height);
         let lost_votes = self.amnesia_check.lost_votes();
         let may_have_proposed =
@@ -288,8 +292,9 @@ impl Driver {
             self.signer.forbid_round_zero_proposal(position);
         }
 
-        // Only a node that could sign has to wait. Evaluating the amnesia check also ends it, if
-        // enough peers have answered.
+        // A node that could sign waits until enough peers have confirmed that its log lacks none of
+        // its votes (the amnesia check, which `may_sign` ends when it passes). It also waits while
+        // the registry suspects that its disk is an old copy.
         let is_eligible = current.committee.contains(&me) && !is_excluded_from_epoch;
         let is_fit_validator = is_eligible && self.amnesia_check.may_sign(now, &me, &current.start);
         if is_eligible && (self.amnesia_check.is_asking() || self.is_old_copy) {
@@ -297,8 +302,9 @@ impl Driver {
             return Ok(());
         }
 
-        // Behind the frontier, the core follows the rounds without signing. Keep the lock that this
-        // node really took, because the core's lock may move on.
+        // If the chain is proven to have passed this height ("behind the frontier"), the core
+        // follows the rounds without signing, and may lock blocks that this node never
+        // precommitted. So save the real lock from the log, for a recovery.
         let records = std::mem::take(records);
         current.behind_frontier = if is_fit_validator && is_behind_frontier {
             let lock = lock_from_log(&records, &me, current);
@@ -388,27 +394,30 @@ impl Driver {
         self.config.timing.min_block_interval_ms == 0 && self.is_leader()
     }
 
-    /// Returns whether work ends the pause at once. Without work the pause continues, so that empty
-    /// blocks keep their interval.
+    /// Returns whether a waiting transaction ends the pause between heights at once. Without one
+    /// the pause continues, so that empty blocks keep their interval.
     fn may_skip_pause(&self) -> bool {
-        // A pause collects few transactions at light load, and none from clients that each wait for
-        // a receipt before they send again.
+        // The pause is meant to collect transactions. It collects few at light load, and none from
+        // clients that each wait for a receipt before they send again.
         let is_pause_useless =
             self.pace.is_load_light() || self.block_credit.are_receipts_awaited();
 
         self.may_shorten_pause() && is_pause_useless && self.block_credit.covers_block(self.now)
     }
 
-    /// Handles a pause that has run to its end, and records whether it collected any transactions.
+    /// Handles the end of the pause between heights, and records whether it collected transactions.
+    /// If several pauses in a row get theirs only early on, clients are assumed to wait for each
+    /// receipt before they send again, and the leader then skips the pause.
     fn end_pause(&mut self) -> Result<(), FatalError> {
-        // Only the leader knows how long the pause really was. Another node records a pause only
-        // if there is no work, which shows that the chain is idle.
+        // The leader may shorten the pause, so only the leader knows how long it really was.
+        // Another node records a pause only if no transaction waits, which shows that the chain is
+        // idle.
         let can_assess_pause = self.may_shorten_pause() || !self.has_pending_work;
 
         if can_assess_pause && let Some(current) = &self.current {
-            // Only a transaction that arrived after the last block was started can be a client's
-            // reaction to a receipt. If transactions that the block left behind counted too, the
-            // leader would skip the pause and retry them in a tight loop for ever.
+            // Count only transactions that arrived after the last block's build began. One that the
+            // block left out would look like an early arrival in every pause. The leader would then
+            // skip all pauses, and retry that transaction in a tight loop for ever.
             let last_arrival = self.now.saturating_sub(self.time_since_last_transaction);
             let has_new_work = self.has_pending_work
                 && !self.has_only_heavy_work
@@ -477,12 +486,14 @@ impl Driver {
             "the log is replayed into a core that has not started"
         );
 
-        // The core logs its inputs during a replay too. These records must not be appended twice.
+        // The core asks to log its inputs during a replay too. Remember which records the log
+        // already has, so that they are not appended twice.
         self.records_in_replay = Some(records.iter().map(LogRecord::encode).collect());
         let entries: Vec<LogEntry> = records.into_iter().map(|record| record.entry).collect();
 
         // Before the core runs, the signer must know what it has signed, so that it refuses to sign
-        // anything different. The core's proposals and its decision need the blocks.
+        // anything different. The logged blocks and proposals are restored too, because the core
+        // cannot propose or decide a block without them.
         restore_own_signatures(&mut self.signer, &entries)?;
         current.restore_blocks(&entries);
         current.restore_proposals(&entries);
@@ -521,8 +532,9 @@ impl Driver {
             return Ok(());
         }
 
-        // If the first proposal times out while this node is still executing, the block was too
-        // large for the round. The build budget is reduced for that when the height ends.
+        // If round 0's propose timeout fires while this node is still building or executing, the
+        // block was too large. Note that, so that the time budget for building shrinks when the
+        // height ends.
         let is_first_propose_timeout = id.kind == TimerKind::Propose && id.round == Round(0);
         if is_first_propose_timeout && let Some(current) = &mut self.current {
             current.was_executing_at_first_timeout =
@@ -587,12 +599,14 @@ impl Driver {
         self.try_open_height(now)
     }
 
-    /// Returns whether the frontier forbids signing at the current height.
+    /// Returns whether this node must not sign at its current height, because it is behind the
+    /// frontier, the highest position that the chain is proven to have reached.
     pub(super) fn is_behind_frontier(&self) -> bool {
         match self.gap_to_frontier() {
-            // A certificate for the current height itself does not forbid signing. The only node
-            // that has the block may withhold it, and the others must then decide it again. They
-            // cannot decide another block, since the certificate's signers are locked or unfit.
+            // With `LastBlock`, the proof is a commit certificate for the current height itself.
+            // Signing stays allowed, because the only node that has the block may withhold it, and
+            // the others must then decide it again. They cannot decide another block: each signer
+            // of the certificate is locked on this block, or has lost its log and does not vote.
             FrontierGap::None | FrontierGap::LastBlock => false,
             FrontierGap::Blocks => !mutant!(SignedBelowFrontier),
             FrontierGap::Epoch | FrontierGap::Timeline | FrontierGap::Fork => true,
@@ -610,8 +624,8 @@ impl Driver {
             return;
         }
 
-        // Read the lock first: once this node has stopped signing, the core's lock no longer counts
-        // as precommitted.
+        // Read the lock first, and save it for a recovery. Once `may_sign` is false,
+        // `precommitted_lock` no longer takes the lock from the core.
         let lock = self.precommitted_lock();
         if let Some(current) = &mut self.current
             && current.may_sign

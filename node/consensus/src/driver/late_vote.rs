@@ -18,7 +18,8 @@ use crate::{
 };
 
 impl Driver {
-    /// Prevotes for the decided block, if this node may sign and has not voted at this height. The
+    /// Prevotes for a block that was decided before this node could vote, to show the others that
+    /// the node is alive. Does nothing if the node may not sign, or has voted at this height. The
     /// block must have been found valid.
     pub(super) fn vote_late(&mut self, certificate: &CommitCertificate) {
         let has_voted = self.last_own_vote.is_some_and(|last| {

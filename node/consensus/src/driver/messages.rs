@@ -39,7 +39,9 @@ impl Driver {
                 self.note_author_active(&message);
             }
 
-            // The core already has everything that this process has sent.
+            // This node's own message is not passed on, because the core already has everything
+            // that this process has sent. It is only checked for a vote that this node does not
+            // know of.
             if message.author() == Some(&self.signer.public_key()) {
                 self.check_own_message(position, &message);
                 return Ok(());
@@ -47,8 +49,8 @@ impl Driver {
         }
 
         match position {
-            // The last votes of a height usually arrive just after its decision. They do not mean
-            // that their sender is stuck.
+            // A sender at a decided height may be stuck, and is sent the head's certificate (next
+            // arm). But not just after the decision, when the height's last votes usually arrive.
             MessagePosition::Past if self.has_just_entered_height(now) => {}
             MessagePosition::OlderEpoch | MessagePosition::Past => {
                 self.send_head_certificate(now);
@@ -61,7 +63,8 @@ impl Driver {
                 self.buffer_for_core(message);
             }
             MessagePosition::FarFuture => self.note_peer_at_height(message.height()),
-            // The core takes no input now, but a commit certificate can still trigger a sync.
+            // The core takes no input while the node has sealed (stopped voting in) the epoch, or
+            // still checks its log for lost votes. A commit certificate can trigger a sync even so.
             MessagePosition::Current if self.is_sealed() || self.awaits_amnesia_check() => {
                 if let Payload::Decided(certificate) = &message.payload {
                     self.note_peer_at_height(certificate.height.next());
@@ -102,7 +105,7 @@ impl Driver {
             return Ok(());
         }
 
-        // The core drops some kinds of messages that arrive before its start.
+        // Start the first round now, because a core that has not started drops some messages.
         self.start_if_idle()?;
 
         match message.payload {
@@ -114,7 +117,8 @@ impl Driver {
         }
     }
 
-    /// Handles a verified commit certificate above the head, which raises the frontier.
+    /// Handles a verified commit certificate above the head, which proves how far the chain has
+    /// got.
     pub(super) fn on_commit_certificate(
         &mut self,
         certificate: &CommitCertificate,
@@ -307,8 +311,9 @@ impl Driver {
             MessagePosition::Future | MessagePosition::FarFuture => true,
             // The log has not been replayed yet, so the signer knows no vote of this height.
             MessagePosition::Current if self.awaits_amnesia_check() => is_missing_from_log(),
-            // A sealed height is not replayed after a restart. The signer knows what this process
-            // has signed at the height, and the log knows the rest.
+            // A height of a sealed epoch, in which the node has stopped voting, is not replayed
+            // after a restart. So the signer knows only the votes of this process, and the log has
+            // the rest.
             MessagePosition::Current if self.is_sealed() => {
                 is_missing_from_log() && is_unknown_to_signer()
             }

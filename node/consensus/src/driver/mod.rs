@@ -650,7 +650,8 @@ impl Driver {
     fn finish_turn(&mut self, result: Result<(), FatalError>) -> Vec<Effect> {
         self.records_in_replay = None;
 
-        // A known loss must survive a restart: the peers that exposed it may be gone by then.
+        // If this node has learned that its log lost votes or a seal, store that fact. The peers
+        // that exposed the loss may be gone after a restart.
         let amnesia = self.amnesia();
         if amnesia != self.persisted_amnesia {
             self.persisted_amnesia = amnesia;
@@ -675,7 +676,8 @@ impl Driver {
 
     /// Passes an input to the core, and turns the resulting events into effects.
     fn feed_core(&mut self, input: CoreInput) -> Result<(), FatalError> {
-        // Every input reaches the core through this function, so this one check enforces the seal.
+        // A node that has sealed the epoch must never vote in it again. Every input reaches the
+        // core through this function, so this one check enforces that.
         if self.is_sealed() {
             return Ok(());
         }
@@ -727,6 +729,7 @@ impl Driver {
                 self.set_timer(kind, round, after);
 
                 // The leader's connection may have closed before the wait for its proposal began.
+                // If so, start the shorter timer for a disconnected leader now.
                 if kind == TimerKind::Propose {
                     self.start_grace_period();
                 }
@@ -750,9 +753,10 @@ impl Driver {
         let height = current.start.height;
 
         if let LogEntry::Vote(vote) = &entry {
-            // A peer's round certificate can contain a vote that this node signed and then lost.
-            // Register the loss before logging that vote. Otherwise the log would look complete
-            // again, although it still lacks the lock that went with the vote.
+            // A peer's round certificate can contain a vote that this node signed and then lost
+            // from its log. `check_own_vote` records that loss, and must do so before the vote is
+            // logged again. Afterwards the log would look complete, although it still lacks the
+            // vote's lock.
             if self.amnesia_check.lost_votes().is_some() {
                 self.check_own_vote(*vote);
             }

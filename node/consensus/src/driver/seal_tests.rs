@@ -402,7 +402,7 @@ fn a_validator_whose_log_lost_its_seal_stops_voting_in_that_epoch() {
 }
 
 #[test]
-fn a_reported_seal_makes_a_validator_unfit_only_if_its_log_lacks_the_seal() {
+fn a_validator_shown_proof_that_it_sealed_an_epoch_becomes_unfit_only_if_its_log_lacks_that_seal() {
     let mut bench = Bench::new(1).answered();
     bench.seal(EPOCH.0);
     assert!(bench.step(Input::SealSeen(note(1, 3))).is_empty());

@@ -52,7 +52,7 @@ pub enum MissingLockPart {
 }
 
 impl Driver {
-    /// Seals `epoch` and all earlier epochs. A seal cannot be undone.
+    /// Seals `epoch` and all earlier epochs: this node never votes in them again.
     ///
     /// The effects are the [`Effect::Append`] of the seal, an [`Effect::Flush`], and then
     /// [`Effect::Sealed`]. If the epoch is already sealed, the only effect is the last of these.
@@ -76,7 +76,8 @@ impl Driver {
             }
             self.sealed_epoch = Some(epoch);
 
-            // The seal may be for an epoch below the current one, which then continues.
+            // Stop the current height only if the seal covers the current epoch. A seal of an
+            // earlier epoch leaves it running.
             if self.is_sealed() {
                 self.close_sealed_height();
             }
@@ -118,8 +119,8 @@ impl Driver {
         head: StatedHead,
         read_record_epoch: impl Fn(&[u8]) -> Option<Epoch>,
     ) -> Result<SealStatement, MissingLockPart> {
-        // The chain may already have stored the block of the driver's current height. A lock at
-        // that height no longer matters.
+        // Only a lock directly above the head matters. The driver may still be at the height of the
+        // head itself, and have a lock on a block that is already final.
         let lock_above_head = self
             .precommitted_lock()
             .filter(|lock| lock.height == head.height.next())
@@ -162,7 +163,8 @@ impl Driver {
     pub(super) fn precommitted_lock(&self) -> Option<Lock> {
         let current = self.current.as_ref()?;
 
-        // In these phases the lock comes from the logged precommit, or was saved when sealing.
+        // In these phases `lock` does not ask the core. It returns the logged precommit, or the
+        // lock that was saved when the node stopped voting, and this node has signed either.
         if matches!(
             current.phase,
             HeightPhase::AwaitingAmnesiaCheck(_) | HeightPhase::Sealed(_)
@@ -185,7 +187,8 @@ impl Driver {
             .is_some_and(|epoch| self.sealed_epoch.is_some_and(|sealed| epoch <= sealed))
     }
 
-    /// Stops all activity at the current height of a sealed epoch, and saves the lock.
+    /// Stops all activity at the current height, and saves the lock. The node must have sealed the
+    /// epoch, that is, promised to stop voting in it.
     pub(super) fn close_sealed_height(&mut self) {
         sim_assert!(self.is_sealed(), "the current epoch is sealed");
 
@@ -257,7 +260,8 @@ impl Driver {
             current.may_sign = false;
         }
 
-        // A node that may not sign in this epoch no longer has to wait for the amnesia check.
+        // The height may be waiting for peers to confirm that the log lacks no vote. A node that
+        // may not sign in this epoch needs no such confirmation, so the height can open now.
         self.try_open_height(now)
     }
 }

@@ -278,7 +278,7 @@ fn proposal(round: u32, proposer: u8, builder: u8, height: u64) -> (Message, Has
 }
 
 #[test]
-fn admission_depends_on_epoch_height_signature_and_block() {
+fn whether_a_message_is_accepted_depends_on_its_epoch_height_signature_and_block() {
     let forged = |mut message: Message| {
         if let Payload::Vote(vote) = &mut message.payload {
             vote.vote.round = Round(7);
@@ -376,7 +376,7 @@ fn the_leader_waits_for_the_min_block_interval_or_the_empty_block_interval() {
 }
 
 #[test]
-fn the_limits_of_a_new_height_replace_the_block_size_and_interval() {
+fn a_changed_block_size_limit_and_block_interval_apply_from_the_height_that_brings_them() {
     let (mut driver, set) = at_height_five();
     let large = |height| {
         let (mut message, ..) = proposal(0, 2, 2, 5);
@@ -420,7 +420,7 @@ fn the_limits_of_a_new_height_replace_the_block_size_and_interval() {
 }
 
 #[test]
-fn only_the_proposer_shortens_a_batch_timeout() {
+fn only_the_proposer_shortens_the_pause_between_blocks_under_load() {
     let ms = Duration::from_millis;
     for (min_interval_ms, leader, expected) in [(0, 1, 40), (0, 2, 250), (100, 1, 100)] {
         let (mut driver, set) = at_height_five();
@@ -467,7 +467,7 @@ fn a_txpool_backlog_lengthens_the_pause_between_blocks_only_with_a_fixed_fee() {
 }
 
 #[test]
-fn at_light_load_the_leader_skips_the_pause_between_blocks_while_it_has_credit() {
+fn at_light_load_the_leader_skips_the_pause_between_blocks_until_its_allowance_is_used_up() {
     for (case, min_interval_ms, leader, transactions, height, skips) in [
         ("a script", 0, 1, 1, 6, true),
         ("a fixed interval", 100, 1, 1, 6, false),
@@ -633,7 +633,7 @@ fn messages_of_later_heights_or_newer_epochs_trigger_a_sync() {
 }
 
 #[test]
-fn a_vote_for_a_long_decided_height_gets_the_certificate_at_a_limited_rate() {
+fn a_node_answers_votes_for_a_long_decided_height_with_its_head_certificate_at_a_limited_rate() {
     let ms = Duration::from_millis;
     let (mut driver, set) = at_height_five();
     let last_certificate = Some(CommitCertificate {
@@ -669,7 +669,7 @@ fn a_vote_for_a_long_decided_height_gets_the_certificate_at_a_limited_rate() {
 }
 
 #[test]
-fn a_replay_resends_the_same_votes_with_new_copy_numbers() {
+fn replaying_the_log_resends_the_same_votes_as_messages_that_gossip_treats_as_new() {
     let (mut driver, set) = at_height_five();
     let (message, hash, _) = proposal(0, 2, 2, 5);
     let mut effects = driver.step(Now::ZERO, Input::Message(message));

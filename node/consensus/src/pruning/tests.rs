@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn pruning_is_allowed_only_for_blocks_that_every_named_full_copy_is_seen_to_hold() {
+fn a_node_prunes_only_blocks_that_every_peer_named_in_its_pruning_permit_is_seen_to_hold() {
     let key = |number: u8| PublicKey([number; 32]);
     let held = [(1, 1, 900), (2, 1, 800), (3, 1, 300), (4, 2, 900)];
     let table: [(&str, bool, &[u8], Option<u64>); 8] = [

@@ -206,7 +206,7 @@ fn a_certificate_proves_a_lost_vote_only_with_a_valid_own_precommit_that_the_log
 }
 
 #[test]
-fn a_stored_loss_of_votes_applies_unless_the_node_has_voted_since() {
+fn a_node_remembers_across_restarts_that_its_log_lost_votes_unless_it_has_voted_since() {
     for (height, expected) in [(5, Some(LossEvidence::Vote)), (4, None)] {
         let mut disk = disk(&[precommit(1)]);
         disk.stored_amnesia.lost_votes = Some(VotesLostFromLog {

@@ -54,7 +54,7 @@ fn a_gas_limit_changes_after_the_delay_but_a_reward_needs_offline_key_approval()
 }
 
 #[test]
-fn a_short_form_signature_is_valid_only_after_adoption_and_for_the_unaltered_record() {
+fn a_short_form_signature_is_valid_only_once_the_chain_enables_them_and_for_the_unaltered_record() {
     use crate::sim::faults::ShortSigned::{Adoption, Altered, GasLimit};
     for (records, changes) in [
         (&[GasLimit][..], false),

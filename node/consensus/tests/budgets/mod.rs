@@ -26,7 +26,7 @@ fn under_random_faults_nodes_prune_only_blocks_that_full_copies_hold() {
 }
 
 #[test]
-fn a_deleted_stopped_or_frozen_full_copy_gets_exactly_one_successor() {
+fn a_node_that_keeps_every_block_gets_exactly_one_successor_when_deleted_stopped_or_frozen() {
     for setup in [
         budgets::full_copy_deleted,
         budgets::full_copy_stopped,

@@ -105,7 +105,7 @@ fn a_block_log_truncated_across_several_epochs_is_restored() {
 }
 
 #[test]
-fn false_proofs_and_retired_keys_stop_no_validator() {
+fn no_validator_stops_voting_over_a_proof_of_progress_that_is_forged_or_signed_by_retired_keys() {
     reaches(5, thefts::misled, &[]);
 }
 

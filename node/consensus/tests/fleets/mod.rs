@@ -259,7 +259,7 @@ fn starting_the_registry_revives_the_chain_after_random_outages() {
 }
 
 #[test]
-fn the_outages_of_the_mutation_tests_pass_with_all_rules_enabled() {
+fn the_outage_scenarios_of_the_mutation_tests_pass_when_no_bug_is_injected() {
     for setup in [
         outages::three_stopped,
         outages::two_lost_in_a_reboot,

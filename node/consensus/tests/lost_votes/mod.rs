@@ -32,7 +32,7 @@ fn happens(seeds: u64, setup: impl Fn(u64) -> Setup, expected: &[(&str, usize)])
 }
 
 #[test]
-fn a_far_validator_keeps_its_seat_for_an_hour() {
+fn a_high_latency_validator_is_not_replaced_during_an_hour_long_run() {
     happens(
         2,
         far_for_an_hour,
@@ -55,7 +55,7 @@ fn a_validator_whose_votes_are_lost_is_replaced_once_within_45_s() {
 }
 
 #[test]
-fn replacements_stop_with_a_warning_when_the_successor_also_loses_its_votes() {
+fn replacements_stop_with_a_warning_when_the_new_validators_votes_also_fail_to_arrive() {
     happens(
         2,
         lost_in_a_zone,

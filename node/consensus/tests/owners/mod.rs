@@ -18,7 +18,7 @@ fn a_recovery_leaves_a_seat_vacant_rather_than_give_it_to_another_owner() {
 }
 
 #[test]
-fn no_validator_seals_unless_endorsed_spares_can_complete_a_quorum() {
+fn no_validator_stops_voting_for_a_recovery_unless_owner_endorsed_spares_can_complete_a_quorum() {
     run_all(4, owners::without_spares);
 }
 

@@ -40,7 +40,7 @@ fn a_short_burst_of_transactions_is_finalised_without_the_batching_delay() {
 }
 
 #[test]
-fn rotating_leaders_share_one_allowance_of_unbatched_blocks() {
+fn rotating_leaders_share_one_limit_on_how_many_blocks_may_skip_the_batching_delay() {
     let outcome = outcome(light_load(60));
     // The credit and four a second, and the few with which a run ends. A block for each transaction would be 600.
     let blocks = outcome.blocks;

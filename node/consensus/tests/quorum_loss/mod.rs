@@ -244,7 +244,7 @@ fn an_appointed_registry_recovers_a_chain_sealed_with_a_stolen_authority_key() {
 }
 
 #[test]
-fn a_forged_record_reported_by_a_node_does_not_mislead_the_registry() {
+fn a_node_that_reports_a_forged_epoch_record_does_not_mislead_the_registry() {
     let (runs, tally) = run_all(THEFTS, thefts::forged);
     assert_eq!(tally.get("recovery record"), Some(&runs), "{tally:?}");
 }

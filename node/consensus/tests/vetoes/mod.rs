@@ -32,7 +32,7 @@ fn a_stolen_authority_key_cannot_force_an_early_seal_unless_validators_have_exit
 }
 
 #[test]
-fn a_quorum_lost_to_stopped_validators_is_recovered_before_the_full_seal_veto_ends() {
+fn recovery_starts_before_the_usual_waiting_period_ends_if_the_lost_validators_were_seen_to_exit() {
     let (runs, tally) = run_all(5, vetoes::two_stopped);
     assert_eq!(tally.get("recovery record"), Some(&runs), "{tally:?}");
     let (_, tally) = run_all(2, |seed| without_heartbeats(vetoes::two_stopped(seed)));

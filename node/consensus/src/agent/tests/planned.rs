@@ -19,7 +19,7 @@ fn renumber(bench: &mut Bench) {
 }
 
 #[test]
-fn only_a_sealed_validator_approves_a_record_that_keeps_the_validator_set() {
+fn a_validator_approves_a_new_epoch_with_the_same_members_only_if_it_has_sealed_the_current_one() {
     for is_sealed in [false, true] {
         let mut bench = Bench::new();
         if is_sealed {
@@ -32,7 +32,7 @@ fn only_a_sealed_validator_approves_a_record_that_keeps_the_validator_set() {
 }
 
 #[test]
-fn a_refused_record_is_proposed_only_in_round_0_and_with_exponential_backoff() {
+fn a_leader_retries_a_rejected_epoch_record_only_in_round_0_and_with_exponential_backoff() {
     let mut bench = Bench::new();
     renumber(&mut bench);
     let mut proposed = Vec::new();

@@ -164,13 +164,14 @@ impl AgentTurn<'_> {
         let has_seat_now = validators.members().iter().any(is_this_node);
         let has_seat_afterwards = record.members.iter().any(is_this_node);
 
-        // A node whose data directory has vanished approves only its own removal, so that its
-        // replacement does not have to wait for the change delay.
+        // A node whose data directory has vanished approves only its own removal. That approval
+        // spares its replacement the delay which a change of the validators otherwise has.
         if self.node_view.is_data_lost {
             return has_seat_now && !has_seat_afterwards;
         }
 
-        // A sealed validator keeps its seat, but can vote again only in an epoch above its seal.
+        // A validator that has sealed an epoch (stopped voting in it for good) keeps its seat. It
+        // gains a vote too, if the record starts an epoch above the sealed one.
         let ended_epochs = validators.epoch()..record.number;
         let ends_sealed_epoch = self
             .driver

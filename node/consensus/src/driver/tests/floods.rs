@@ -74,7 +74,7 @@ fn certificates_and_blocks_too_old_or_too_far_ahead_are_not_verified() {
 }
 
 #[test]
-fn at_most_three_early_blocks_of_a_proposer_are_hashed_per_round() {
+fn a_node_hashes_at_most_three_blocks_per_round_that_one_proposer_sends_ahead_of_time() {
     let (mut driver, _) = at_height_five();
     let mut accepts = |message: Message| driver.judge(&message) == MessageAdmission::Accept;
     for filling in 0..6 {

@@ -15,7 +15,7 @@ fn show(driver: &mut Driver, vote: SignedVote) -> Vec<Effect> {
 }
 
 #[test]
-fn a_reported_vote_of_another_process_with_the_same_key_makes_the_node_unfit() {
+fn a_node_stops_voting_when_a_peer_shows_it_a_vote_by_another_process_with_its_key() {
     let forged = SignedVote {
         signature: axolotl_common::Signature([0; 64]),
         ..nil_prevote(3, 5, 0, 1)
@@ -40,7 +40,7 @@ fn a_reported_vote_of_another_process_with_the_same_key_makes_the_node_unfit() {
 }
 
 #[test]
-fn a_reported_vote_that_this_process_signed_leaves_the_node_fit() {
+fn a_node_keeps_voting_when_a_peer_shows_it_a_vote_that_it_signed_itself() {
     let mut net = Loopback::new(4, 3);
     let mut held = Vec::new();
     while let Some((node, input)) = net.queue.pop_front() {
