@@ -46,10 +46,15 @@ pub enum Readiness {
 impl Readiness {
     /// Returns whether the chain is known to have blocks that the node lacks.
     pub(crate) fn lacks_blocks(&self) -> bool {
-        use Starting::{AbandonedTimeline, CopyingState, FetchingBlocks};
+        use Starting::{AbandonedTimeline, BlocksPruned, CopyingState, FetchingBlocks};
         matches!(
             self,
-            Self::Starting(CopyingState { .. } | FetchingBlocks { .. } | AbandonedTimeline { .. })
+            Self::Starting(
+                CopyingState { .. }
+                    | FetchingBlocks { .. }
+                    | BlocksPruned { .. }
+                    | AbandonedTimeline { .. }
+            )
         )
     }
 
@@ -119,6 +124,11 @@ pub enum Starting {
         /// Its age.
         seconds: u64,
     },
+    /// The upstreams have pruned the block above this follower's head, and it may not skip it.
+    BlocksPruned {
+        /// Height of the head.
+        height: Height,
+    },
     /// The chain was restarted or recovered by force below this follower's head.
     AbandonedTimeline {
         /// The epoch that began then.
@@ -182,6 +192,12 @@ impl fmt::Display for Starting {
                 f,
                 "no new block since block {height}, {seconds} s ago: the chain is halted, every upstream has stalled, or this \
                  machine's clock is wrong"
+            ),
+            Self::BlocksPruned { height } => write!(
+                f,
+                "the upstreams have pruned block {}, which this node needs next; add one that has it to FOLLOW, or stop this node, \
+                 move its data directory away and keep it, and start again with state sync",
+                height.next()
             ),
             Self::AbandonedTimeline {
                 epoch,

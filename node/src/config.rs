@@ -150,7 +150,8 @@ pub struct NodeArgs {
     #[arg(long, env = "BACKFILL_RATE")]
     backfill_rate: Option<NonZeroU32>,
     /// How a node that is far behind catches up: `full` executes every block, `snapshot` uses state sync and backfills
-    /// the blocks, `auto` picks the faster one (always `full` on an archive node).
+    /// the blocks, `auto` picks the faster one (always `full` on an archive node). A follower also acts as with `full`
+    /// after its first sync, unless it is more than HISTORY_BLOCKS behind.
     #[arg(long, env = "SYNC", default_value = "auto", value_parser = value::choice(&SYNC_MODES))]
     sync: SyncMode,
     /// Trusted block for state sync without a registry, as `height:hash`: state is accepted only from a peer whose

@@ -121,7 +121,6 @@ impl History {
     /// Returns the lowest block that the node is to hold. Under a budget it backfills only while there is room.
     pub(crate) fn floor(&self, origin: Origin, head: Height) -> Height {
         let keep = match self.retention() {
-            Retention::Blocks(keep) => keep.max(MIN_RETAINED_BLOCKS),
             Retention::Bytes(_)
                 if self
                     .budget()
@@ -129,7 +128,7 @@ impl History {
             {
                 MIN_RETAINED_BLOCKS
             }
-            Retention::Bytes(_) | Retention::All => u64::MAX,
+            retention => retention.retained_blocks(),
         };
         Height(head.0.saturating_sub(keep)).max(origin.first_block())
     }

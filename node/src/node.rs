@@ -372,7 +372,14 @@ impl Node {
             Readiness::Starting(Starting::Hung)
         } else if let Some(follower) = &self.follower {
             let halt = self.progress.borrow().halted.clone();
-            follow::readiness(follower, &self.chain, self.catching_up(), halt.as_deref())
+            let is_blocked = sync.borrow().is_blocked_by_pruning;
+            follow::readiness(
+                follower,
+                &self.chain,
+                self.catching_up(),
+                halt.as_deref(),
+                is_blocked,
+            )
         } else if sync.borrow().is_syncing {
             let (height, target) = (head.height(), sync.borrow().highest_peer_height);
             Readiness::Starting(match self.catching_up() {

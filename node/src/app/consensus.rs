@@ -6,7 +6,9 @@ use anyhow::{Context, ensure};
 use axolotl_common::{AuthorityMandate, KeyPair};
 use axolotl_engine::{
     engine::{Engine, EngineError, EngineParts, PeerStatusData, SharedPeerStatusData},
-    sync::{self, BlockApplier, ChainDataSources, StateSyncTrust, StateSyncer, SyncHandle},
+    sync::{
+        self, BlockApplier, ChainDataSources, StateSyncTrust, StateSyncer, SyncHandle, SyncRole,
+    },
     transactions::{self, JournalReadmission, TransactionGossip},
 };
 use axolotl_network::{Network, NetworkConfig};
@@ -114,10 +116,17 @@ impl Consensus {
         );
 
         let trust = StateSyncTrust::new(config.trusted_block, listeners.registry.is_some());
+        let role = if listeners.follower.is_some() {
+            let retained_blocks = config.retention.retained_blocks();
+            SyncRole::Follower { retained_blocks }
+        } else {
+            SyncRole::Peer
+        };
         let copier = StateSyncer {
             chain: chain.clone(),
             engine: engine.clone(),
             mode: config.sync,
+            role,
             trust: trust.clone(),
         };
         let sources = ChainDataSources::new(network.clone());

@@ -15,7 +15,11 @@ use axolotl_service::telemetry::LogThrottle;
 use borsh::BorshDeserialize;
 use tokio::sync::{Semaphore, watch};
 
-use crate::{admin::Readiness, node::Node, release, ticks};
+use crate::{
+    admin::{Readiness, Starting},
+    node::Node,
+    release, ticks,
+};
 use axolotl_engine::{
     engine::{Engine, SharedPeerStatusData},
     sync::{ApplyError, BlockApplier, BlockSource, SyncHandle, serve_snapshot},
@@ -240,6 +244,9 @@ pub(super) async fn readiness(
         readiness.send_if_modified(|before| {
             let changed = *before != now && *before != Readiness::Stopping;
             if changed {
+                if let Readiness::Starting(why @ Starting::BlocksPruned { .. }) = &now {
+                    tracing::warn!("{why}");
+                }
                 *before = now;
             }
             changed

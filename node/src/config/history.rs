@@ -62,6 +62,14 @@ impl Retention {
         }
     }
 
+    /// Returns how many blocks below the head are kept. `u64::MAX` if their number is not limited.
+    pub(crate) fn retained_blocks(self) -> u64 {
+        match self {
+            Self::Blocks(blocks) => blocks.max(MIN_RETAINED_BLOCKS),
+            Self::All | Self::Bytes(_) => u64::MAX,
+        }
+    }
+
     /// Returns the size of a segment of the block log.
     pub(crate) fn segment_bytes(self) -> u64 {
         let usual = BLOCK_LOG_OPTIONS.segment_bytes;

@@ -21,8 +21,19 @@ pub(crate) fn readiness(
     chain: &Chain,
     step: Option<CatchUpProgress>,
     halt: Option<&ChainHalt>,
+    is_blocked_by_pruning: bool,
 ) -> Readiness {
-    obstacle(follower, chain, step, halt).map_or(Readiness::Ready, Readiness::Starting)
+    match obstacle(follower, chain, step, halt) {
+        None => Readiness::Ready,
+        // Pruning only explains why the follower is behind. If it made the follower unready, any
+        // upstream could do so by a claim.
+        Some(Starting::FetchingBlocks { height, .. } | Starting::Stale { height, .. })
+            if is_blocked_by_pruning =>
+        {
+            Readiness::Starting(Starting::BlocksPruned { height })
+        }
+        Some(obstacle) => Readiness::Starting(obstacle),
+    }
 }
 
 fn obstacle(

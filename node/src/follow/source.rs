@@ -1,14 +1,23 @@
 //! An upstream as a source of sync, backfill and repair, which verify all that it gives.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use alloy_primitives::Bytes;
 use axolotl_chain::{ServedBlock, SnapshotRequest};
-use axolotl_common::{Height, PublicKey};
+use axolotl_common::{Epoch, Height, PublicKey};
 use axolotl_engine::sync::{ChainDataSource, SourceError, SourceFuture};
 use axolotl_jsonrpc::reasons::BLOCK_NOT_HELD;
 use axolotl_network::{Fault, RequestError, SyncBlock, limits::SYNC_TIMEOUT};
-use axolotl_rpc::{ErrorKind, followers::protocol::SyncRequest};
+use axolotl_rpc::{
+    ErrorKind,
+    followers::protocol::{Announcement, SyncRequest},
+};
 use borsh::BorshDeserialize;
 use reqwest::StatusCode;
 use tokio::sync::Semaphore;
@@ -25,6 +34,11 @@ pub(super) struct UpstreamSource {
     follower: Arc<Follower>,
     index: usize,
     open: Semaphore,
+    /// Whether the upstream has refused a block that it still announces, and was not charged yet.
+    has_withheld: AtomicBool,
+    /// Whether the upstream has delivered a block below the oldest that it announces, and has
+    /// refused none since.
+    serves_older_blocks: AtomicBool,
 }
 
 pub(super) fn sync_block(served: ServedBlock) -> SyncBlock {
@@ -41,6 +55,8 @@ impl UpstreamSource {
             follower,
             index,
             open: Semaphore::new(MAX_OPEN),
+            has_withheld: AtomicBool::new(false),
+            serves_older_blocks: AtomicBool::new(false),
         }
     }
 
@@ -55,6 +71,39 @@ impl UpstreamSource {
             .lock()
             .strike(self.index, trouble, self.follower.now());
         self.follower.upstreams[self.index].changed.notify_one();
+    }
+
+    /// Returns whether the upstream delivers a block below the oldest that it announces. A gateway
+    /// announces the blocks of one of its nodes, but passes a request on to any that can answer.
+    pub(super) async fn serves_older_block(&self, height: Height) -> bool {
+        if self.serves_older_blocks.load(Ordering::Relaxed) {
+            return true;
+        }
+
+        let answer = self.block_list(SyncRequest::Blocks(height, 1), 1).await;
+        let is_served = answer.is_ok_and(|blocks| !blocks.is_empty());
+        self.serves_older_blocks.store(is_served, Ordering::Relaxed);
+        is_served
+    }
+
+    /// Finds out whether the upstream withholds a block that it has refused. Its last announcement
+    /// cannot tell, because the upstream may have pruned the block since.
+    async fn examine_refusal(&self, refused: Height) -> Result<(), SourceError> {
+        self.serves_older_blocks.store(false, Ordering::Relaxed);
+
+        let request = SyncRequest::Head {
+            height: Height(0),
+            epoch: Epoch(0),
+            wants_blocks: false,
+        };
+        let answer = self.ask(request).await?.unwrap_or_default();
+        let announced =
+            Announcement::try_from_slice(&answer).map_err(|_| self.failure(Trouble::Malformed))?;
+
+        if (announced.oldest..=announced.height).contains(&refused) {
+            self.has_withheld.store(true, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     fn failure(&self, trouble: Trouble) -> SourceError {
@@ -125,7 +174,15 @@ impl ChainDataSource for UpstreamSource {
     }
 
     fn blocks(&self, first: Height, count: u32) -> SourceFuture<'_, Vec<SyncBlock>> {
-        self.block_list(SyncRequest::Blocks(first, count), count)
+        Box::pin(async move {
+            let blocks = self
+                .block_list(SyncRequest::Blocks(first, count), count)
+                .await?;
+            if blocks.is_empty() {
+                self.examine_refusal(first).await?;
+            }
+            Ok(blocks)
+        })
     }
 
     fn old_blocks(&self, first: Height, count: u32) -> SourceFuture<'_, Vec<SyncBlock>> {
@@ -157,9 +214,11 @@ impl ChainDataSource for UpstreamSource {
     }
 
     fn charge(&self, fault: Fault) {
-        self.strike(match fault {
-            Fault::Unanswered => Trouble::Withheld,
-            _ => Trouble::Invalid,
-        });
+        // Sync charges every empty answer, even for a block that the upstream has pruned.
+        if fault != Fault::Unanswered {
+            self.strike(Trouble::Invalid);
+        } else if self.has_withheld.swap(false, Ordering::Relaxed) {
+            self.strike(Trouble::Withheld);
+        }
     }
 }

@@ -123,6 +123,7 @@ impl Watch<'_> {
                 return Ok(Err(trouble));
             }
         };
+        self.correct_oldest_block(&mut announced).await;
         let (timeline, blocks) = (
             std::mem::take(&mut announced.timeline),
             std::mem::take(&mut announced.blocks),
@@ -159,6 +160,19 @@ impl Watch<'_> {
             self.source.strike(Trouble::Invalid);
         }
         Ok(taken.map(|()| (announced, has_blocks)))
+    }
+
+    /// Lowers the announced oldest block to the one that this node needs next, if the upstream
+    /// delivers that block all the same. Sync would otherwise never ask for it.
+    async fn correct_oldest_block(&self, announced: &mut Announcement) {
+        let chain = &self.node.chain;
+        let next = chain.head().height().next();
+
+        // A node without blocks loses nothing by state sync, which is faster.
+        let has_blocks = next > chain.origin().first_block();
+        if has_blocks && next < announced.oldest && self.source.serves_older_block(next).await {
+            announced.oldest = next;
+        }
     }
 
     async fn ask(&self, is_primary: bool) -> Result<Announcement, Trouble> {

@@ -20,7 +20,7 @@ use axolotl_ledger::peek_header;
 use axolotl_network::{Fault, SyncBlock, limits::MAX_SYNC_RESPONSE_BYTES};
 
 use super::{
-    state_sync::{StateSyncOutcome, SyncMode},
+    state_sync::{StateSyncOutcome, SyncMode, SyncRole},
     status::SyncStatus,
 };
 
@@ -204,6 +204,7 @@ pub(crate) struct SyncMachine {
     /// Whether sync is catching up with the target, instead of leaving new blocks to consensus.
     is_catching_up: bool,
     mode: SyncMode,
+    role: SyncRole,
     origin: Origin,
     /// Whether the chain has no state. It then uses state sync however few blocks it lacks, and
     /// executes no block before it has a state.
@@ -233,6 +234,7 @@ impl SyncMachine {
             statuses_requested_at: None,
             is_catching_up: false,
             mode: SyncMode::Full,
+            role: SyncRole::Peer,
             origin: Origin::ZERO,
             lacks_state: false,
             is_new_node: false,
@@ -249,6 +251,27 @@ impl SyncMachine {
         self.origin = origin;
         self.is_new_node = mode != SyncMode::Full && self.tip == origin.height().0;
         self
+    }
+
+    /// Sets the role of the node, which is [`SyncRole::Peer`] at first.
+    pub(crate) fn with_role(mut self, role: SyncRole) -> Self {
+        self.role = role;
+        self
+    }
+
+    /// Returns the height that a state must exceed for this node to adopt it without losing a block
+    /// that it is to keep. See [`SyncRole::Follower`].
+    pub(crate) fn retention_horizon(&self) -> Height {
+        // The first sync may execute some blocks while no state is to be had. If those ruled out
+        // state sync, one failed attempt would make a new follower execute the whole chain.
+        let is_first_sync = self.is_new_node || self.lacks_state;
+
+        match self.role {
+            SyncRole::Follower { retained_blocks } if !is_first_sync => {
+                Height(self.tip.saturating_add(retained_blocks))
+            }
+            SyncRole::Follower { .. } | SyncRole::Peer => Height(0),
+        }
     }
 
     /// Records whether the chain has no state. The runner calls this before each step.
@@ -314,6 +337,9 @@ impl SyncMachine {
             tip: Height(self.tip),
             highest_peer_height: Height(self.target(now).max(self.tip)),
             is_syncing: self.is_syncing(),
+            is_blocked_by_pruning: self.role != SyncRole::Peer
+                && !self.is_state_sync_allowed(now)
+                && self.is_next_block_pruned(now),
             peer_count: self.peers.len(),
             state_sync_progress: None,
         }
@@ -630,6 +656,27 @@ impl SyncMachine {
         needs_first_state || self.mode.prefers_state_sync(self.origin, self.tip, height)
     }
 
+    /// Returns whether the settings allow this node to skip the blocks up to the target.
+    fn is_state_sync_allowed(&self, now: Duration) -> bool {
+        self.mode != SyncMode::Full && self.target(now) > self.retention_horizon().0
+    }
+
+    /// Returns the peers that report blocks above the tip, except those in back-off.
+    fn peers_ahead(&self, now: Duration) -> impl Iterator<Item = (&PublicKey, &SyncPeer)> {
+        self.peers
+            .iter()
+            .filter(move |(_, peer)| !peer.is_in_backoff(now) && peer.reported_height > self.tip)
+    }
+
+    /// Returns whether the tip stands still because all peers ahead have pruned the next block.
+    fn is_next_block_pruned(&self, now: Duration) -> bool {
+        self.time_since_tip_advanced(now) >= PRUNED_BLOCK_TIMEOUT
+            && self.target(now) > self.tip
+            && self
+                .peers_ahead(now)
+                .all(|(_, peer)| peer.oldest_height > self.tip + 1)
+    }
+
     /// Switches from fetching blocks to state sync if the node is far behind, in blocks or in gas,
     /// or if every peer has pruned the next block.
     fn start_state_sync_if_due(&mut self, now: Duration, actions: &mut Vec<SyncAction>) {
@@ -637,28 +684,21 @@ impl SyncMachine {
         if !self.is_catching_up || is_busy || now < self.state_sync_not_before {
             return;
         }
+        if !self.is_state_sync_allowed(now) {
+            return;
+        }
 
-        let mut peers_ahead: Vec<(&PublicKey, &SyncPeer)> = self
-            .peers
-            .iter()
-            .filter(|(_, peer)| !peer.is_in_backoff(now) && peer.reported_height > self.tip)
-            .collect();
-
-        let is_next_block_pruned = self.time_since_tip_advanced(now) >= PRUNED_BLOCK_TIMEOUT
-            && !peers_ahead.is_empty()
-            && peers_ahead
-                .iter()
-                .all(|(_, peer)| peer.oldest_height > self.tip + 1);
+        let is_next_block_pruned = self.is_next_block_pruned(now);
         let has_heavy_backlog = self.is_new_node && self.buffered_gas() >= NEW_NODE_STATE_SYNC_GAS;
 
         let is_preferred = has_heavy_backlog || self.prefers_state_sync_to(self.target(now));
-        let is_only_way = is_next_block_pruned && self.mode != SyncMode::Full;
-        if !is_preferred && !is_only_way {
+        if !is_preferred && !is_next_block_pruned {
             return;
         }
 
         // Choose the untried peers whose state would help: those with the fewest strikes first, and
         // among equals the highest.
+        let mut peers_ahead: Vec<(&PublicKey, &SyncPeer)> = self.peers_ahead(now).collect();
         peers_ahead.retain(|(key, peer)| {
             let would_help = is_next_block_pruned
                 || has_heavy_backlog

@@ -26,6 +26,8 @@
 //!   advanced for a moment.
 //! - A node that is far behind does not fetch every block. It downloads a peer's state by
 //!   [state sync](Copier), and block sync continues above that state.
+//! - A [follower](SyncRole::Follower) does not use state sync where that would cost it blocks that
+//!   it is to keep. If all its upstreams have pruned the next block, it waits for one that has not.
 //! - Consensus and sync may work on the same height. The runner is notified of each block that
 //!   consensus commits and drops obsolete requests, and the [`BlockApplier`] skips blocks that the chain
 //!   already holds.
@@ -47,6 +49,6 @@ pub use sources::{
     ChainDataSource, ChainDataSources, SourceError, SourceFuture, SourceWithBlocks, UpstreamOffer,
     retry_while_declined,
 };
-pub use state_sync::{StateSyncer, SyncMode, serve as serve_snapshot};
+pub use state_sync::{StateSyncer, SyncMode, SyncRole, serve as serve_snapshot};
 pub use status::SyncStatus;
 pub use trust::StateSyncTrust;

@@ -308,7 +308,9 @@ pub fn start(
     });
 
     let machine = match &state_syncer {
-        Some(syncer) => SyncMachine::new(tip).with_state_sync(syncer.mode, syncer.chain.origin()),
+        Some(syncer) => SyncMachine::new(tip)
+            .with_state_sync(syncer.mode, syncer.chain.origin())
+            .with_role(syncer.role),
         None => SyncMachine::new(tip),
     };
     let runner = SyncRunner {
@@ -464,7 +466,9 @@ impl SyncRunner {
                 if let Some(syncer) = self.state_syncer.clone() {
                     let sources = self.sources.clone();
                     let progress = self.state_sync_progress.clone();
-                    let state_sync = syncer.run(sources, peers, progress, self.shutdown.clone());
+                    let horizon = self.machine.retention_horizon();
+                    let state_sync =
+                        syncer.run(sources, peers, horizon, progress, self.shutdown.clone());
                     self.state_sync_task.spawn(state_sync);
                 }
             }

@@ -28,7 +28,10 @@ use axolotl_chain::{
     StateSyncFault, StateSyncPriority, TrustedBlockDescendant, UnfinishedStateSync, serve_snapshot,
 };
 use axolotl_common::{Epoch, Height, Origin, PublicKey};
-use axolotl_ledger::snapshot::{PartCheck, Progress, VerifiedPart};
+use axolotl_ledger::{
+    read_header,
+    snapshot::{PartCheck, Progress, VerifiedPart},
+};
 use axolotl_network::{Fault, limits::MAX_SYNC_BLOCKS};
 use borsh::BorshDeserialize;
 use tokio::{
@@ -88,6 +91,22 @@ impl SyncMode {
     }
 }
 
+/// The kind of node that syncs, as far as it decides which states the node may adopt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SyncRole {
+    /// A validator or an observer. The full copies of its network let it backfill what it skips.
+    Peer,
+    /// A follower, to which no upstream promises any old block.
+    ///
+    /// State sync replaces the indexes, so a node's earlier blocks are out of reach until backfill
+    /// has fetched all that were skipped. An upstream may prune those at any moment. So after its
+    /// first sync, a follower adopts only a state at which it would have pruned its blocks anyway.
+    Follower {
+        /// Number of blocks below the head that the follower keeps. `u64::MAX` if it keeps all.
+        retained_blocks: u64,
+    },
+}
+
 /// Runs state sync for one chain.
 #[derive(Clone)]
 pub struct StateSyncer {
@@ -97,6 +116,8 @@ pub struct StateSyncer {
     pub engine: Engine,
     /// Decides when state sync is used.
     pub mode: SyncMode,
+    /// Decides which states may be adopted.
+    pub role: SyncRole,
     /// The newest known epoch and the operator's trusted block, which a peer's state must match.
     pub trust: StateSyncTrust,
 }
@@ -110,7 +131,10 @@ enum StateSyncAttemptError {
     NotServed,
     /// The peer serves no state above this node's head.
     NotAhead,
-    /// The served block does not descend from the operator's trusted block, which has this height.
+    /// Adopting the peer's state would cost this follower blocks that it is to keep.
+    WithinRetention,
+    /// The served block and the operator's trusted block, which has this height, are not of one
+    /// chain.
     NotDescendedFromTrustedBlock(Height),
     /// The served block is below the operator's trusted block, which has this height.
     BelowTrustedBlock(Height),
@@ -134,6 +158,9 @@ impl fmt::Display for StateSyncAttemptError {
             Self::Request(error) => error.fmt(f),
             Self::NotServed => f.write_str("it does not serve this state"),
             Self::NotAhead => f.write_str("it serves no newer state than this node has"),
+            Self::WithinRetention => f.write_str(
+                "its state is not HISTORY_BLOCKS ahead yet, so this node would lose blocks that it keeps",
+            ),
             Self::NotDescendedFromTrustedBlock(height) => write!(
                 f,
                 "its chain does not include block {height} as specified by TRUSTED_BLOCK"
@@ -196,11 +223,13 @@ pub(crate) struct StateSyncOutcome {
 
 impl StateSyncer {
     /// Tries the peers in turn until one delivers its state, and makes the served block the head.
-    /// If `shutdown` is cancelled, saves what has been downloaded and returns.
+    /// Only a state above `retention_horizon` is accepted. If `shutdown` is cancelled, saves what
+    /// has been downloaded and returns.
     pub(super) async fn run(
         self,
         sources: ChainDataSources,
         peers: Vec<PublicKey>,
+        retention_horizon: Height,
         progress: watch::Sender<Option<Progress>>,
         shutdown: CancellationToken,
     ) -> StateSyncOutcome {
@@ -221,7 +250,13 @@ impl StateSyncer {
 
             let started_at = Instant::now();
             let result = self
-                .attempt(&session, unfinished, &progress, &shutdown)
+                .attempt(
+                    &session,
+                    unfinished,
+                    retention_horizon,
+                    &progress,
+                    &shutdown,
+                )
                 .await;
             let downloaded = progress.send_replace(None).unwrap_or_default();
 
@@ -262,6 +297,7 @@ impl StateSyncer {
         &self,
         session: &StateSyncSession,
         unfinished: Option<UnfinishedStateSync>,
+        retention_horizon: Height,
         progress: &watch::Sender<Option<Progress>>,
         shutdown: &CancellationToken,
     ) -> Result<Height, StateSyncAttemptError> {
@@ -270,7 +306,7 @@ impl StateSyncer {
             .filter(|download| download.peer.is_none_or(|peer| peer == session.peer))
             .map(|download| download.height);
         let download = shutdown
-            .run_until_cancelled(self.prepare_download(session, resume_height))
+            .run_until_cancelled(self.prepare_download(session, resume_height, retention_horizon))
             .await
             .ok_or(StateSyncAttemptError::ShuttingDown)??;
 
@@ -288,6 +324,7 @@ impl StateSyncer {
         &self,
         session: &StateSyncSession,
         resume_height: Option<Height>,
+        retention_horizon: Height,
     ) -> Result<StateSyncDownload, StateSyncAttemptError> {
         let trusted_epoch = self.trust.newest_epoch().await;
         let served_block = session
@@ -297,6 +334,9 @@ impl StateSyncer {
 
         // Check that the served block is final, and belongs to this node's chain.
         self.check_against_own_head(session, served_height).await?;
+        if served_height <= retention_horizon {
+            return Err(StateSyncAttemptError::WithinRetention);
+        }
         if self.chain.lacks_state() {
             session.check_genesis(self.chain.spec()).await?;
         }
@@ -362,8 +402,12 @@ impl StateSyncer {
         Ok(())
     }
 
-    /// Checks that the served block descends from the operator's trusted block, by fetching all
-    /// blocks between the two and following their parent hashes.
+    /// Checks that the served block and the operator's trusted block are of one chain, by fetching
+    /// all blocks between the two and following their parent hashes.
+    ///
+    /// Only a follower accepts a state below the trusted block. It then executes the blocks up to
+    /// that one, refuses any other at its height, and answers no client before. A peer has no such
+    /// checks.
     async fn check_against_trusted_block(
         &self,
         session: &StateSyncSession,
@@ -381,17 +425,27 @@ impl StateSyncer {
         }
 
         let served_height = served_block.proof.height();
-        if served_height < trusted.height {
+        let is_below_trusted = served_height < trusted.height;
+        if is_below_trusted && self.role == SyncRole::Peer {
             return Err(StateSyncAttemptError::BelowTrustedBlock(trusted.height));
         }
 
-        let mut lineage = TrustedBlockDescendant::new(trusted.height, trusted.hash);
+        let served_header =
+            read_header(&served_block.block).map_err(|_| StateSyncAttemptError::MalformedAnswer)?;
+        let at_served = TrustedBlockDescendant::new(served_height, served_header.hash_slow());
+        let at_trusted = TrustedBlockDescendant::new(trusted.height, trusted.hash);
+        let (mut lineage, descendant) = if is_below_trusted {
+            (at_served, at_trusted)
+        } else {
+            (at_trusted, at_served)
+        };
+
         let mut speed = PeerSpeedMonitor::start(session);
-        while lineage.height() < served_height {
+        while lineage.height() < descendant.height() {
             speed.check(session)?;
 
             let next_height = lineage.height().next();
-            let remaining_blocks = served_height.0 - lineage.height().0;
+            let remaining_blocks = descendant.height().0 - lineage.height().0;
             let count = remaining_blocks.min(MAX_SYNC_BLOCKS as u64);
             let blocks = session.blocks(next_height, count as u32).await?;
             if blocks.is_empty() {
@@ -414,7 +468,7 @@ impl StateSyncer {
             session.request(&keep_alive).await?;
         }
 
-        if !lineage.ends_with(&served_block.block) {
+        if lineage != descendant {
             return Err(StateSyncAttemptError::NotDescendedFromTrustedBlock(
                 trusted.height,
             ));

@@ -14,6 +14,9 @@ pub struct SyncStatus {
     pub highest_peer_height: Height,
     /// Whether the node is fetching blocks, is running state sync, or still has no state.
     pub is_syncing: bool,
+    /// Whether this follower cannot advance: every upstream that is ahead has pruned the next
+    /// block, and state sync is not allowed to skip that block.
+    pub is_blocked_by_pruning: bool,
     /// Number of peers whose height is known.
     pub peer_count: usize,
     /// Progress of state sync, while it is running.

@@ -6,6 +6,7 @@
 //! | `lies` | an upstream that alters its answers, stalls or sends without end (`proxy`) |
 //! | `wallet` | what a follower forwards: transactions, pending nonces, the pool, subscriptions |
 //! | `joining` | state sync, backfill, restarts, and what a new follower trusts |
+//! | `own_blocks` | a follower that returns far behind, or to upstreams that have pruned |
 //! | `changes` | an EVM fork, and a validator set without any of the first validators |
 //! | `access` | who is served, and the settings that a follower refuses |
 //! | `timelines` | a chain that was restarted below a follower's head, or that halts |
@@ -15,6 +16,7 @@ mod changes;
 mod consortium;
 mod joining;
 mod lies;
+mod own_blocks;
 mod proxy;
 mod tiers;
 mod timelines;
@@ -62,6 +64,11 @@ async fn ask(node: &JsonRpc, request: &SyncRequest) -> anyhow::Result<String> {
 
 /// Waits until a node serves a state that a new follower takes. Asking for one makes the node write a checkpoint.
 async fn wait_for_state(node: &JsonRpc) -> anyhow::Result<()> {
+    wait_for_state_from(node, STATE_SYNC_LAG).await.map(drop)
+}
+
+/// As [`wait_for_state`], for a state at height `lowest` or above. Returns its height.
+async fn wait_for_state_from(node: &JsonRpc, lowest: u64) -> anyhow::Result<u64> {
     wait::until(&format!("a state at {}", node.url()), START, async || {
         let answer = ask(node, &SyncRequest::State(SnapshotRequest::Head(None))).await?;
         let answer: Option<SnapshotAnswer> = decode(&answer).context("an undecodable answer")?;
@@ -72,10 +79,10 @@ async fn wait_for_state(node: &JsonRpc) -> anyhow::Result<()> {
         let (height, epoch) = (certificate.height.0, certificate.epoch.0);
         let status = node.call("axolotl_status", json!([])).await?;
         ensure!(
-            height >= STATE_SYNC_LAG && status["epoch"].as_u64() == Some(epoch),
+            height >= lowest && status["epoch"].as_u64() == Some(epoch),
             "that of block {height} in epoch {epoch}"
         );
-        Ok(())
+        Ok(height)
     })
     .await
 }

@@ -714,6 +714,59 @@ fn state_sync_starts_if_all_peers_have_pruned_the_next_block_except_in_full_mode
     }
 }
 
+/// Returns the machine of a follower whose only upstream holds the blocks from `oldest` to `head`,
+/// and whether it starts state sync before the next block counts as pruned, or then.
+fn follower_behind(
+    mode: SyncMode,
+    tip: u64,
+    retained_blocks: u64,
+    oldest: u64,
+    head: u64,
+) -> (SyncMachine, bool) {
+    let mut machine = SyncMachine::new(Height(tip))
+        .with_state_sync(mode, Origin::ZERO)
+        .with_role(SyncRole::Follower { retained_blocks });
+    machine.step(ms(0), SyncInput::PeerHeight(peer(1), Height(0)));
+    machine.step(ms(0), SyncInput::PeerOldestBlock(peer(1), Height(oldest)));
+
+    let mut actions = machine.step(ms(0), SyncInput::PeerHeight(peer(1), Height(head)));
+    actions.extend(machine.step(PRUNED_BLOCK_TIMEOUT, SyncInput::Tick));
+    let starts_state_sync = actions.contains(&SyncAction::StartStateSync(vec![peer(1)]));
+    (machine, starts_state_sync)
+}
+
+#[test]
+fn a_follower_uses_state_sync_only_if_it_loses_no_block_that_it_keeps() {
+    use SyncMode::{Auto, Full, Snapshot};
+    const ALL: u64 = u64::MAX;
+
+    for (mode, tip, retained, oldest, head, expects_state_sync, expects_blocked) in [
+        // A new follower has nothing to lose.
+        (Auto, 0, ALL, 1, 5_000, true, false),
+        (Auto, 0, ALL, 50, 100, true, false),
+        (Full, 0, ALL, 50, 100, false, true),
+        // Speed is no reason, because the upstream may prune the gap before backfill closes it.
+        (Auto, 5, ALL, 1, u64::MAX, false, false),
+        (Snapshot, 5, ALL, 1, 5_000, false, false),
+        (Auto, 5, ALL, 6, 5_000, false, false),
+        (Auto, 5, ALL, 7, 5_000, false, true),
+        (Snapshot, 5, ALL, 7, 5_000, false, true),
+        // A follower that prunes may skip once its last block is out of its retention.
+        (Auto, 5, 1_000, 7, 1_005, false, true),
+        (Auto, 5, 1_000, 7, 1_006, true, false),
+        (Auto, 5, 1_000, 1, 30_000, true, false),
+        (Auto, 5, 50_000, 1, 30_000, false, false),
+    ] {
+        let (machine, starts_state_sync) = follower_behind(mode, tip, retained, oldest, head);
+        let is_blocked = machine.status(PRUNED_BLOCK_TIMEOUT).is_blocked_by_pruning;
+        assert_eq!(
+            (starts_state_sync, is_blocked),
+            (expects_state_sync, expects_blocked),
+            "{mode:?} at {tip}, keeping {retained}, with blocks {oldest} to {head} upstream"
+        );
+    }
+}
+
 #[test]
 fn a_node_without_a_state_retries_state_sync_at_any_lag_and_fetches_no_blocks() {
     let mut state = SyncMachine::new(Height(0)).with_state_sync(SyncMode::Auto, Origin::ZERO);

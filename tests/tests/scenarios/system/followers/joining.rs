@@ -5,7 +5,7 @@ use std::time::Duration;
 use alloy_primitives::B256;
 use anyhow::{Context, ensure};
 use axolotl_tests::{
-    Cluster, Timers,
+    Cluster, Timers, checks,
     cluster::START,
     filled::COPIED,
     followers::{Follower, genesis_hash, stay_unready},
@@ -14,7 +14,10 @@ use axolotl_tests::{
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::{LONG, grow, start_chain, timing, wait_for_state};
+use super::{
+    LONG, STATE_SYNC_LAG, grow, proxy::Proxy, start_chain, timing, wait_for_state,
+    wait_for_state_from,
+};
 
 /// A call counts as unanswered after this time.
 const UNANSWERED: Duration = Duration::from_secs(2);
@@ -91,6 +94,46 @@ async fn a_trusted_block_is_enough_and_a_wrong_one_is_never_ready() -> anyhow::R
     right.stop().await?;
     right.start(&mut cluster)?;
     right.answers_like(&node).await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_state_below_the_trusted_block_is_synced_only_if_it_leads_to_that_block()
+-> anyhow::Result<()> {
+    let mut cluster = start_chain(1).await?;
+    let node = cluster.rpc("node1")?;
+    let genesis = genesis_hash(&node).await?;
+    grow(&node).await?;
+    let checkpoint = wait_for_state_from(&node, STATE_SYNC_LAG).await?;
+    let upstream = Proxy::keeping_checkpoint(&node, checkpoint).await?;
+
+    let height = load::transact(&node, 1, START).await?.block_number + 1;
+    checks::reach(&node, height).await?;
+    let hash = node.block(height).await?.context("no block")?.hash;
+    let mut start = |label, trusted: B256| {
+        Follower::new(&cluster, label, &[upstream.url()])?
+            .with("GENESIS_HASH", &genesis)
+            .with("TRUSTED_BLOCK", format!("{height}:{trusted}"))
+            .with("SYNC", "snapshot")
+            .started(&mut cluster)
+    };
+    let right = start("right", hash)?;
+    let wrong = start("wrong", B256::repeat_byte(1))?;
+
+    right.answers_like(&node).await?;
+    ensure!(
+        cluster.log("right")?.contains(COPIED),
+        "it executed every block"
+    );
+
+    wrong.wait_refused("contradict TRUSTED_BLOCK").await?;
+    stay_unready(&[&wrong], &node, 3).await?;
+    ensure!(
+        !cluster.log("wrong")?.contains(COPIED),
+        "it adopted a state of another chain"
+    );
+    let shown = timeout(UNANSWERED, wrong.client().block_number()).await;
+    ensure!(!matches!(shown, Ok(Ok(_))), "it answers {shown:?}");
     cluster.finish().await
 }
 

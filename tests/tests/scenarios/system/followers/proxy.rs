@@ -3,7 +3,7 @@
 use std::{convert::Infallible, sync::Arc};
 
 use anyhow::{Context, ensure};
-use axolotl_chain::{ServedBlock, SnapshotAnswer};
+use axolotl_chain::{ServedBlock, SnapshotAnswer, SnapshotRequest};
 use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::{
     ChainId, Epoch, FinalityProof, Height, KeyPair, SignedRecord, genesis::DEV_CHAIN_ID,
@@ -59,6 +59,10 @@ enum Conduct {
     Lies(Liar),
     /// It changes nothing, but holds requests until this count of lies is above 0.
     HonestAfter(watch::Receiver<usize>),
+    /// It announces only the head as held, but serves all blocks.
+    AnnouncesNoOldBlocks,
+    /// It serves the state at this height, although the node may have a newer checkpoint.
+    KeepsCheckpoint(Height),
 }
 
 struct Shared {
@@ -92,6 +96,17 @@ impl Proxy {
     pub(super) async fn honest_after(node: &JsonRpc, liar: &Self) -> anyhow::Result<Self> {
         let conduct = Conduct::HonestAfter(liar.lies.clone());
         Self::start(node, conduct, liar.lies.clone()).await
+    }
+
+    /// Starts a proxy that acts like a gateway whose first node has pruned, and whose second has not.
+    pub(super) async fn announcing_no_old_blocks(node: &JsonRpc) -> anyhow::Result<Self> {
+        Self::start(node, Conduct::AnnouncesNoOldBlocks, watch::channel(0).1).await
+    }
+
+    /// Starts a proxy whose newest checkpoint stays one that the node has served within a minute.
+    pub(super) async fn keeping_checkpoint(node: &JsonRpc, height: u64) -> anyhow::Result<Self> {
+        let conduct = Conduct::KeepsCheckpoint(Height(height));
+        Self::start(node, conduct, watch::channel(0).1).await
     }
 
     async fn start(
@@ -140,7 +155,26 @@ async fn serve(State(shared): State<Arc<Shared>>, Json(call): Json<Value>) -> Re
 
 impl Shared {
     async fn answer(&self, call: &Value) -> anyhow::Result<Response> {
+        let request: Option<SyncRequest> = call["params"][0].as_str().and_then(decode);
         let answer = match &self.conduct {
+            Conduct::AnnouncesNoOldBlocks => {
+                let mut answer = self.forward(call).await?;
+                if matches!(request, Some(SyncRequest::Head { .. })) {
+                    let announced = answer["result"].as_str().and_then(decode);
+                    let mut announced: Announcement = announced.context("no announcement")?;
+                    announced.oldest = announced.height;
+                    answer["result"] = encode(&announced).into();
+                }
+                answer
+            }
+            Conduct::KeepsCheckpoint(height) => {
+                let mut call = call.clone();
+                if request == Some(SyncRequest::State(SnapshotRequest::Head(None))) {
+                    let pinned = SyncRequest::State(SnapshotRequest::Head(Some(*height)));
+                    call["params"][0] = encode(&pinned).into();
+                }
+                self.forward(&call).await?
+            }
             Conduct::HonestAfter(lies) => {
                 let mut lies = lies.clone();
                 lies.wait_for(|count| *count > 0).await.map(drop)?;
