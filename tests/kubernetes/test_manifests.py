@@ -183,4 +183,4 @@ def test_the_pod_monitor_reads_all_pods(tmp_path):
     (tmp_path / "kustomization.yaml").write_text(text)
     monitors = [one for one in render(tmp_path) if one["kind"] == "PodMonitor"]
     selected = {one["spec"]["selector"]["matchLabels"]["app.kubernetes.io/component"] for one in monitors}
-    assert selected == {"gateway", "node", "registry"}
+    assert selected == {"follower", "gateway", "node", "registry"}

@@ -48,7 +48,7 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Volumes for registry and nodes, those of replaced ones included: none is used twice. A long run has more faults.
 fn volumes() -> &'static str {
-    if soak() { "99" } else { "46" }
+    if soak() { "99" } else { "47" }
 }
 
 /// A pod of the chain.

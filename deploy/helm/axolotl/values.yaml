@@ -2,11 +2,11 @@
 
 # `tag` defaults to the chart's appVersion; `digest` (sha256:…) overrides it.
 images:
-  # Nodes and gateway.
+  # Nodes, gateway and followers.
   node: {repository: axolotl-node, tag: "", digest: ""}
   registry: {repository: axolotl-registry, tag: "", digest: ""}
 
-# For registry, gateway and nodes, such as [{name: pull}].
+# For all pods, such as [{name: pull}].
 imagePullSecrets: []
 
 # Listen on IPv6 too. Needed if a pod's first or only address is an IPv6 address.
@@ -25,7 +25,7 @@ assignedUserIds: false
 settings:
   log_format: json
 
-# An existing Secret with the files that settings name. Registry and gateway mount all of it at /etc/axolotl/files.
+# An existing Secret with the files that settings name. Registry, gateway and followers mount all of it at /etc/axolotl/files.
 filesSecret: ""
 
 # An existing claim that the registry mounts at /mnt/files, for settings.backup_url and settings.genesis_template_file.
@@ -52,7 +52,7 @@ restore:
   approvals: ""
 
 # Each `podTemplate` takes metadata.labels, metadata.annotations, spec.imagePullSecrets, spec.nodeSelector, spec.tolerations,
-# spec.affinity, spec.priorityClassName and spec.runtimeClassName. Nodes and gateway also take spec.serviceAccountName.
+# spec.affinity, spec.priorityClassName and spec.runtimeClassName. All but the registry also take spec.serviceAccountName.
 
 nodes:
   # Synced nodes that replace a validator at once, each with its own pod and volume. Production: 1 or 2.
@@ -113,6 +113,30 @@ gateway:
   resources:
     requests: {cpu: 100m, memory: 256Mi}
     limits: {memory: 256Mi}
+  podTemplate: {}
+
+# Nodes that get their blocks over JSON-RPC (docs/followers.md), behind the Service `followers`. They run images.node.
+followers:
+  replicas: 0
+  # Install no registry, nodes or gateway: the chain runs elsewhere.
+  only: false
+  # Node settings, on top of the top-level keys of `settings`.
+  #
+  #   follow: [https://rpc.acme.example:8545]    # or http://gateway:8545, the chain of this release
+  #   genesis_hash: "0x9a68…"
+  #   follow_token_file: /etc/axolotl/files/token
+  #   rpc_token_file: /etc/axolotl/files/client_token
+  settings: {}
+  # Each has a claim, which survives `helm uninstall`. Kubernetes refuses to change these values later.
+  storage:
+    size: 10Gi
+    className: ""
+  service:
+    type: ClusterIP
+    annotations: {}
+  resources:
+    requests: {cpu: 100m, memory: 512Mi}
+    limits: {memory: 512Mi}
   podTemplate: {}
 
 networkPolicies:

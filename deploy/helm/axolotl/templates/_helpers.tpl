@@ -48,7 +48,7 @@ labels:
 {{- $root := first . -}}
 {{- $component := index . 1 -}}
 {{- /* A restore binds a validator's volume, so it runs where nodes do. */ -}}
-{{- $role := ternary "nodes" $component (eq $component "restore") -}}
+{{- $role := get (dict "restore" "nodes" "follower" "followers") $component | default $component -}}
 {{- $template := include "axolotl.podTemplate" (list $root (get $root.Values $role).podTemplate) | fromJson -}}
 {{- if and (eq $component "restore") $root.Values.registry.serviceAccountAnnotations -}}
 {{- $_ := set $template.spec "serviceAccountName" "restore" -}}

@@ -1,3 +1,4 @@
+{{- if include "axolotl.runsChain" . }}
 {{- $scheme := include "axolotl.gatewayScheme" . -}}
 {{- $keys := list "kubernetes.io/hostname" -}}
 {{- if .Values.registry.readZones }}{{ $keys = append $keys "topology.kubernetes.io/zone" }}{{ end -}}
@@ -57,3 +58,4 @@ spec:
       volumes:
         - {name: data, emptyDir: {}}
         {{- include "axolotl.settingsVolumes" (list $ "settings") | nindent 8 }}
+{{- end }}

@@ -1,4 +1,4 @@
-{{- if .Values.networkPolicies.enabled }}
+{{- if and .Values.networkPolicies.enabled (include "axolotl.runsChain" .) }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

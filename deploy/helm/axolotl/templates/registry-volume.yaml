@@ -1,3 +1,4 @@
+{{- if include "axolotl.runsChain" . }}
 {{- if not (or .Values.registry.storage.existingClaim (include "axolotl.restores" .) (include "axolotl.replicas" . | fromJson)) }}
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -14,4 +15,5 @@ spec:
   resources:
     requests:
       storage: {{ .Values.registry.storage.size | quote }}
+{{- end }}
 {{- end }}

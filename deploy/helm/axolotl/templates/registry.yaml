@@ -1,3 +1,4 @@
+{{- if include "axolotl.runsChain" . }}
 {{- $checksum := print (include "axolotl.settings" .) (include "axolotl.templates" .) | sha256sum -}}
 {{- $replicas := include "axolotl.replicas" . | fromJson -}}
 apiVersion: apps/v1
@@ -135,3 +136,4 @@ spec:
         - {name: files-claim, persistentVolumeClaim: {claimName: {{ quote . }}}}
         {{- end }}
         {{- include "axolotl.settingsVolumes" (list $ "settings") | nindent 8 }}
+{{- end }}

@@ -1,3 +1,4 @@
+{{- if include "axolotl.runsChain" . }}
 apiVersion: v1
 kind: Secret
 metadata:
@@ -16,3 +17,4 @@ metadata:
 type: Opaque
 data:
   {{- include "axolotl.templates" . | nindent 2 }}
+{{- end }}

@@ -1,3 +1,4 @@
+{{- if include "axolotl.runsChain" . }}
 {{- /* deploy/kubernetes/base/service-account.yaml explains each rule. */ -}}
 apiVersion: v1
 kind: ServiceAccount
@@ -77,4 +78,5 @@ subjects:
   - kind: ServiceAccount
     name: registry
     namespace: {{ .Release.Namespace | quote }}
+{{- end }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- if include "axolotl.runsChain" . }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -44,3 +45,4 @@ spec:
     - {name: libp2p, port: 50051}
     - {name: http, port: 8080}
     - {name: json-rpc, port: 8545}
+{{- end }}

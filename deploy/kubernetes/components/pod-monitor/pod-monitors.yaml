@@ -34,3 +34,16 @@ spec:
     matchLabels: {app.kubernetes.io/name: axolotl, app.kubernetes.io/component: gateway}
   podMetricsEndpoints:
     - {portNumber: 8545, path: /metrics, interval: 15s}
+---
+# Only the Helm chart runs followers.
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: followers
+  namespace: axolotl
+  labels: {app.kubernetes.io/name: axolotl, app.kubernetes.io/component: follower}
+spec:
+  selector:
+    matchLabels: {app.kubernetes.io/name: axolotl, app.kubernetes.io/component: follower}
+  podMetricsEndpoints:
+    - {portNumber: 8080, path: /metrics, interval: 15s}

@@ -39,7 +39,9 @@ pub(super) async fn try_chart(cluster: &KubernetesCluster) -> anyhow::Result<()>
         "{warnings:?}"
     );
     check_validators(cluster).await?;
-    check_gateway(cluster, &files.path().join("cert.pem")).await?;
+    let certificate = files.path().join("cert.pem");
+    check_gateway(cluster, &certificate).await?;
+    add_a_follower(cluster, &certificate).await?;
 
     drain_beside_a_reserved_zone(cluster).await?;
     check_validators(cluster).await?;
@@ -103,7 +105,8 @@ async fn drain_beside_a_reserved_zone(cluster: &KubernetesCluster) -> anyhow::Re
 
 /// Creates what the values refer to.
 async fn prepare(cluster: &KubernetesCluster, directory: &Path) -> anyhow::Result<()> {
-    let issued = rcgen::generate_simple_self_signed([GATEWAY.to_owned()])?;
+    // The follower calls the gateway by the name of its Service.
+    let issued = rcgen::generate_simple_self_signed([GATEWAY, "gateway"].map(str::to_owned))?;
     fs::write(directory.join("cert.pem"), issued.cert.pem())?;
     fs::write(directory.join("key.pem"), issued.key_pair.serialize_pem())?;
     fs::write(directory.join("token"), TOKEN)?;
@@ -177,9 +180,47 @@ async fn check_gateway(cluster: &KubernetesCluster, certificate: &Path) -> anyho
     cluster
         .kubectl(&["rollout", "status", "deployment/gateway", "--timeout=50s"])
         .await?;
+    check_endpoint(cluster, "gateway-", certificate).await
+}
+
+/// Upgrades the release to run a follower of its gateway, and checks that the follower becomes
+/// ready. It inherits the certificate and the clients' token from the top-level settings.
+async fn add_a_follower(cluster: &KubernetesCluster, certificate: &Path) -> anyhow::Result<()> {
+    let genesis_hash = cluster.status().await?.genesis_hash.context("no genesis")?;
+    let followers = json!({
+        "replicas": 1,
+        "storage": { "className": "moving" },
+        "settings": {
+            "follow": ["https://gateway:8545"],
+            "genesis_hash": genesis_hash,
+            "follow_token_file": "/etc/axolotl/files/token",
+            "follow_ca_file": "/etc/axolotl/files/cert.pem",
+        },
+    });
+    let flag = format!("--set-json=followers={followers}");
+    cluster
+        .deploy_chart("upgrade", "helm-values.yaml", &[&flag])
+        .await?;
+
+    wait::until_polling("a ready follower", AGAIN, POLL, async || {
+        let status = &get(cluster, "statefulset/followers").await?["status"];
+        ensure!(status["readyReplicas"] == 1, "{status}");
+        Ok(())
+    })
+    .await?;
+    check_endpoint(cluster, "followers-", certificate).await
+}
+
+/// Checks that the pod whose name has this prefix presents the certificate and demands the token.
+async fn check_endpoint(
+    cluster: &KubernetesCluster,
+    prefix: &str,
+    certificate: &Path,
+) -> anyhow::Result<()> {
     let mut pods = cluster.pods().await?.into_iter();
-    let pod = pods.find(|pod| pod.name.starts_with("gateway-"));
-    let address = SocketAddr::new(pod.context("no gateway")?.address.parse()?, 8545);
+    let pod = pods.find(|pod| pod.name.starts_with(prefix));
+    let pod = pod.with_context(|| format!("no pod {prefix}…"))?;
+    let address = SocketAddr::new(pod.address.parse()?, 8545);
     let trust = Trust::from_file(certificate, |_| None)?;
     let http = client(http_client::trusting(trust).resolve(GATEWAY, address))?;
     demands_the_token(&http, &format!("https://{GATEWAY}:8545")).await
