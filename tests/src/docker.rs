@@ -68,7 +68,7 @@ pub async fn docker(arguments: &[&str]) -> anyhow::Result<String> {
 }
 
 /// Name of the node's image, which [`images`] builds.
-pub(crate) fn node_image() -> String {
+pub fn node_image() -> String {
     format!("axolotl-node:{TAG}")
 }
 

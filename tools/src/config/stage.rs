@@ -1,4 +1,4 @@
-//! The first service of the Compose file. It stops the start if a setting is wrong, and gives each role copies of its own files:
+//! The first service of a Compose file. It stops the start if a setting is wrong, and gives each role copies of its own files:
 //! the services run as a user that cannot read the host's secrets.
 
 mod backup;
@@ -15,7 +15,7 @@ use axolotl_files::{copy_text, write_atomic};
 use axolotl_genesis::read_template;
 use axolotl_service::backup_url::BackupUrl;
 use axolotl_settings::{
-    Faults, Launcher, Plan, Role,
+    Faults, Launcher, Plan, Role, Sources,
     marks::Input,
     saved::{PLAN_FILE, SavedSettings},
 };
@@ -38,15 +38,22 @@ pub struct StageArgs {
     /// The host's AXOLOTL_CONFIG.
     #[arg(long, default_value = "")]
     host_config: String,
+    /// The Compose file runs a follower instead of a chain.
+    #[arg(long)]
+    follower: bool,
 }
 
 pub(super) fn run(args: &StageArgs, settings: &Settings) -> anyhow::Result<()> {
+    let mut sources = settings.sources.clone();
+    sources.relocate(&args.from);
+    if args.follower {
+        return stage_follower(args, settings, &sources);
+    }
+
     ensure!(
         args.host_config.is_empty(),
         "AXOLOTL_CONFIG has no effect: Compose reads .env only; use `axolotl up --docker --config FILE`"
     );
-    let mut sources = settings.sources.clone();
-    sources.relocate(&args.from);
     let plan = Plan::new(&sources, Launcher::Compose);
     let is_mounted = |path: &str| Path::new(path).starts_with(&args.from);
     let faults = Role::SERVICES.into_iter().flat_map(|role| {
@@ -93,6 +100,28 @@ pub(super) fn run(args: &StageArgs, settings: &Settings) -> anyhow::Result<()> {
         fill(&volume, &files).with_context(|| volume.display().to_string())?;
     }
     hand_over(plan, args)?;
+    output::print("The settings are valid.\n")
+}
+
+/// Checks the settings of a follower, and copies its files into the volume of the role `node`.
+fn stage_follower(args: &StageArgs, settings: &Settings, sources: &Sources) -> anyhow::Result<()> {
+    ensure!(
+        args.host_config.is_empty(),
+        "AXOLOTL_CONFIG has no effect: Compose reads .env only; put the follower's settings there"
+    );
+
+    let values = sources.of(Role::Node);
+    report(&[], (settings.faults)(Role::Node, &values, sources))?;
+
+    let files: Vec<&Path> = values
+        .iter()
+        .filter(|(name, _)| sources.catalogue.is::<Input>(name))
+        .map(|(_, value)| Path::new(&value.text))
+        .filter(|path| path.starts_with(&args.from))
+        .collect();
+    let volume = args.to.join(Role::Node.name());
+    fill(&volume, &files).with_context(|| volume.display().to_string())?;
+
     output::print("The settings are valid.\n")
 }
 

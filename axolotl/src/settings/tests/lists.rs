@@ -1,4 +1,4 @@
-//! Generates the lists of settings in the Compose file and the Helm chart. `AXOLOTL_UPDATE_DOCS=1` rewrites them.
+//! Generates the lists of settings in the Compose files and the Helm chart. `AXOLOTL_UPDATE_DOCS=1` rewrites them.
 
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -59,6 +59,14 @@ fn check_copy(original: &str, copy: &str) {
     );
 }
 
+/// Returns the line that mounts the host's file of a setting for `axolotl config stage`.
+fn mount(name: &str) -> String {
+    format!(
+        "      - {{type: bind, source: \"${{{name}:-/dev/null}}\", target: /host/{}, read_only: true}}",
+        name.to_lowercase()
+    )
+}
+
 #[test]
 fn the_compose_file_and_the_chart_list_the_declared_settings() {
     const COMPOSE: &str = "docker-compose.registry.yml";
@@ -104,17 +112,11 @@ fn the_compose_file_and_the_chart_list_the_declared_settings() {
     let files = passed
         .iter()
         .filter(|name| catalogue.is::<Input>(name) && **name != OPTIONAL_MOUNT);
-    let mount = |name: &&str| {
-        format!(
-            "      - {{type: bind, source: \"${{{name}:-/dev/null}}\", target: /host/{}, read_only: true}}",
-            name.to_lowercase()
-        )
-    };
     check(
         COMPOSE,
         &format!("- ${{{OPTIONAL_MOUNT}"),
         |line| !line.is_empty(),
-        files.map(mount),
+        files.copied().map(mount),
     );
     check_copy(COMPOSE, "docker-compose.yml");
 
@@ -131,5 +133,50 @@ fn the_compose_file_and_the_chart_list_the_declared_settings() {
         "axolotl_config:",
         |line| !line.starts_with('{'),
         of_chart,
+    );
+}
+
+#[test]
+fn the_compose_file_of_a_follower_lists_the_settings_that_a_follower_uses() {
+    const COMPOSE: &str = "docker-compose.follower.yml";
+    const FIXED_IN_CONTAINER: &[&str] = &[
+        "BIND_ADDR",
+        "DATA_DIR",
+        "DISK_FULL_EXIT_CODE",
+        "END_MESSAGE_FILE",
+        "HTTP_PORT",
+        "RPC_PORT",
+    ];
+    const FOR_PEERS_ONLY: &[&str] = &[
+        "ADVERTISE_ADDR",
+        "ALLOW_PEERS",
+        "AUTO_DISCOVER",
+        "BOOTSTRAP_PEERS",
+        "CONSENSUS_TIMEOUT",
+        "HEARTBEAT_INTERVAL",
+        "IS_LEADER",
+        "JOIN_TOKEN_FILE",
+        "PORT",
+        "REGISTRY_URL",
+        "ROLE",
+        "ZONE",
+    ];
+
+    let catalogue = catalogue();
+    let mut names: BTreeSet<&str> = catalogue.of(Role::Node).map(|(name, _)| name).collect();
+    names.retain(|name| !FIXED_IN_CONTAINER.contains(name) && !FOR_PEERS_ONLY.contains(name));
+    check(
+        COMPOSE,
+        "&follower-settings",
+        |line| !line.is_empty(),
+        names.iter().map(|name| format!("  {name}:")),
+    );
+
+    names.retain(|name| catalogue.is::<Input>(name));
+    check(
+        COMPOSE,
+        "- follower-settings:/volumes/node",
+        |line| !line.is_empty(),
+        names.into_iter().map(mount),
     );
 }

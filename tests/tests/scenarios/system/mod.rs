@@ -15,6 +15,7 @@ mod disks;
 mod docker_basics;
 mod docker_comeback;
 mod docker_engines;
+mod docker_follower;
 mod docker_healing;
 mod docker_kubernetes;
 mod docker_memory;
