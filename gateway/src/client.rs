@@ -129,13 +129,13 @@ fn answers_at(node: &Node, address: &str) -> bool {
 }
 
 /// Returns the text of a batch.
-fn batch_of(calls: &[Bytes]) -> Bytes {
+pub(crate) fn batch_of(calls: &[Bytes]) -> Bytes {
     let members = calls.join(&b',');
     Bytes::from([b"[", &members[..], b"]"].concat())
 }
 
 /// Returns the outcome of each call of a batch, and the error code if the batch was refused as a whole.
-async fn unbatch(
+pub(crate) async fn unbatch(
     outcome: Result<Reply, Silence>,
     calls: &[Bytes],
 ) -> (Vec<Result<Reply, Silence>>, Option<i64>) {
@@ -242,6 +242,12 @@ impl Client {
     /// Returns the height at which the chain begins, once a node has answered.
     pub(crate) fn origin(&self) -> Option<Origin> {
         self.origin.get().copied()
+    }
+
+    /// Records the ID and origin of a chain whose node is not probed for them.
+    pub(crate) fn set_chain(&self, chain_id: u64, origin: Origin) {
+        self.chain_id.get_or_init(|| chain_id);
+        self.origin.get_or_init(|| origin);
     }
 
     fn post(&self, address: &str, body: Bytes) -> RequestBuilder {

@@ -29,7 +29,7 @@ use reqwest::Url;
 /// Default address of the registry.
 const DEFAULT_REGISTRY_URL: &str = "http://127.0.0.1:9090";
 /// Requests for receipts wait this long at most.
-const MAX_RECEIPT_DELAY: Duration = Duration::from_secs(5);
+pub const MAX_RECEIPT_DELAY: Duration = Duration::from_secs(5);
 const DEV_ACCOUNTS: [(&str, DevAccounts); 3] = [
     ("auto", DevAccounts::Auto),
     ("always", DevAccounts::Always),
@@ -178,7 +178,8 @@ pub enum DevAccounts {
 pub struct HistoryUrl(pub(crate) Url);
 
 impl HistoryUrl {
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    /// Reads an HTTP or HTTPS URL.
+    pub fn parse(text: &str) -> Option<Self> {
         let url = Url::parse(text).ok()?;
         matches!(url.scheme(), "http" | "https").then_some(Self(url))
     }

@@ -79,6 +79,17 @@ pub(crate) struct Caller {
     pub(crate) grant: Grant,
 }
 
+/// What a gateway of its own and an embedded one set up differently.
+pub(crate) struct Parts {
+    pub(crate) origins: Origins,
+    pub(crate) access: RpcAccess,
+    pub(crate) receipt_delay: Duration,
+    pub(crate) dev_accounts: DevAccounts,
+    /// The connections of clients. One that leaves its answer unread is closed to free memory.
+    pub(crate) connections: Arc<Connections>,
+    pub(crate) history: Option<History>,
+}
+
 /// Everything that requests share.
 pub(crate) struct Shared {
     pub(crate) origins: Origins,
@@ -94,11 +105,11 @@ pub(crate) struct Shared {
     pub(crate) warnings: watch::Sender<Vec<Warning>>,
     /// Cancelled when the gateway shuts down.
     pub(crate) closing: CancellationToken,
+    pub(crate) receipts: Receipts,
     shedder: SharedShedder,
     filters: Filters<PoolFilter>,
     subscriptions: Subscriptions,
     accounts: Accounts,
-    receipts: Receipts,
     dev_accounts: DevAccounts,
 }
 
@@ -119,16 +130,33 @@ impl Deref for Gateway {
 
 impl Gateway {
     pub(crate) fn new(config: &Config, client: Client) -> reqwest::Result<Self> {
-        // A connection is two files: the client's, and one to a node.
-        let total = share_of_open_files(3, MIN_CONNECTIONS..=MAX_CONNECTIONS);
+        let total = max_connections();
         let connections = Connections::new(ConnectionLimits {
             total,
             anonymous: total,
             // One address leaves places to others.
             anonymous_per_address: total - total / 8,
         });
+        let history = config
+            .history
+            .as_ref()
+            .map(|history| History::new(history, config.trust.clone(), Arc::clone(&connections)));
+
+        let parts = Parts {
+            origins: config.rpc_cors.clone(),
+            access: config.access.clone(),
+            receipt_delay: config.receipt_delay,
+            dev_accounts: config.dev_accounts,
+            connections,
+            history: history.transpose()?,
+        };
+        Ok(Self::assemble(Relay::new(client), parts))
+    }
+
+    pub(crate) fn assemble(relay: Relay, parts: Parts) -> Self {
+        let connections = parts.connections;
         let budget = |bytes| AnswerBudget::new(bytes, Arc::clone(&connections));
-        let (relay, closing) = (Relay::new(client), CancellationToken::new());
+        let closing = CancellationToken::new();
         let bodies = BodyBudget::new(MAX_BODIES_BYTES, 0);
         let notifications = budget(MAX_NOTIFICATIONS_BYTES);
         let sockets = SocketServer::new(SocketConfig {
@@ -142,30 +170,27 @@ impl Gateway {
             closing: closing.clone(),
         });
         let blocks = BlockReader::new(relay.clone(), notifications);
-        let history = config.history.as_ref().map(|history| {
-            History::new(history, config.trust.clone(), Arc::clone(&connections)).map(Arc::new)
-        });
         let shared = Arc::new(Shared {
-            origins: config.rpc_cors.clone(),
-            access: config.access.clone(),
+            origins: parts.origins,
+            access: parts.access,
             bodies,
             sockets,
             // The rest is left to HTTP.
-            websockets: SocketPlaces::new(total / 4 * 3),
-            receipts: Receipts::new(Arc::clone(&blocks), config.receipt_delay),
+            websockets: SocketPlaces::new(max_connections() / 4 * 3),
+            receipts: Receipts::new(Arc::clone(&blocks), parts.receipt_delay),
             blocks,
             pending: PendingFeed::new(relay.clone(), budget(MAX_PENDING_BYTES)),
-            history: history.transpose()?,
+            history: parts.history.map(Arc::new),
             warnings: watch::Sender::default(),
             closing,
             shedder: SharedShedder::new(),
             filters: Filters::default(),
             subscriptions: Subscriptions::new(budget(MAX_SUBSCRIPTIONS_BYTES), MAX_LAG),
             accounts: Accounts::default(),
-            dev_accounts: config.dev_accounts,
+            dev_accounts: parts.dev_accounts,
             connections,
         });
-        Ok(Self { shared, relay })
+        Self { shared, relay }
     }
 
     /// Returns the gateway for this request.
@@ -197,7 +222,7 @@ impl Gateway {
     }
 
     /// Returns the old history, if a call may need it.
-    fn history_for(&self, call: &Call) -> Option<&History> {
+    pub(crate) fn history_for(&self, call: &Call) -> Option<&History> {
         self.history
             .as_deref()
             .filter(|_| History::concerns(&self.relay, call))
@@ -221,7 +246,8 @@ impl Gateway {
         reply
     }
 
-    async fn answer_calls(
+    /// Answers the calls that were read from a body.
+    pub(crate) async fn answer_calls(
         &self,
         body: &Bytes,
         mut calls: Calls,
@@ -441,6 +467,11 @@ impl Gateway {
         };
         Ok(lookups::answer(relay, call, &route, &seen).await)
     }
+}
+
+/// Returns the most connections of clients. Each is two files: the client's, and one to a node.
+fn max_connections() -> usize {
+    share_of_open_files(3, MIN_CONNECTIONS..=MAX_CONNECTIONS)
 }
 
 fn not_allowed(call: &Call) -> Refused {

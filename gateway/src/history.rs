@@ -13,6 +13,8 @@
 //! One of this chain's nodes sees every call first, so its method list, parameter checks and range limits hold for old
 //! blocks too. The old node gets a new request with only the method and parameters of a listed read. It is trusted for
 //! blocks below the origin, and for nothing else.
+//!
+//! A follower without `HISTORY_URL` takes its upstreams for the old node, under the same rules.
 
 mod answer;
 mod index;
@@ -27,7 +29,7 @@ use std::{pin::pin, sync::Arc};
 use alloy_primitives::U64;
 use axolotl_common::{Height, Origin, head_mark::HeadMark};
 use axolotl_jsonrpc::{
-    error::ErrorKind,
+    error::{ErrorKind, RpcError},
     reasons::{BLOCK_NOT_HELD, HISTORY_UNAVAILABLE, STATE_NOT_HELD},
 };
 use axolotl_service::{http_client::Trust, http_server::Connections};
@@ -35,6 +37,7 @@ use futures::future::{BoxFuture, Either, select};
 use serde_json::json;
 use tokio::sync::Notify;
 
+pub use self::old_node::{OldEndpoint, OldEndpoints};
 use self::{
     answer::{Limits, RawResult},
     old_node::{OldNode, Session},
@@ -54,6 +57,8 @@ pub(crate) struct History {
     limits: Limits,
     /// Wakes the monitor when the old node has failed a client's call.
     failed: Notify,
+    /// Whether the old node is a follower's upstream, which need not have any old block.
+    is_of_upstreams: bool,
 }
 
 /// What the old chain has under a hash.
@@ -70,13 +75,31 @@ impl History {
         trust: Trust,
         connections: Arc<Connections>,
     ) -> reqwest::Result<Self> {
-        let limits = Limits::new(config, connections);
-        let old = OldNode::new(config.url.clone(), trust, limits.clone())?;
+        let limits = Limits::new(config.max_answer_bytes, config.max_logs, connections);
+        let endpoint = OldEndpoint::named(&config.url, trust)?;
+        let endpoints = Arc::new(move || vec![endpoint.clone()]);
         Ok(Self {
-            old,
+            old: OldNode::new(endpoints, limits.clone()),
             limits,
             failed: Notify::new(),
+            is_of_upstreams: false,
         })
+    }
+
+    /// Returns the old history as the upstreams of a follower serve it.
+    pub(crate) fn of_upstreams(
+        upstreams: OldEndpoints,
+        max_answer_bytes: usize,
+        max_logs: usize,
+        connections: Arc<Connections>,
+    ) -> Self {
+        let limits = Limits::new(max_answer_bytes, max_logs, connections);
+        Self {
+            old: OldNode::new(upstreams, limits.clone()),
+            limits,
+            failed: Notify::new(),
+            is_of_upstreams: true,
+        }
     }
 
     /// Returns whether a call may be about the old chain. Until a node has reported the origin, any height may be.
@@ -97,9 +120,15 @@ impl History {
         usual: BoxFuture<'_, Result<Reply, Refused>>,
     ) -> Result<Reply, Refused> {
         let outcome = self.route(relay, call, seen, usual).await;
-        if matches!(&outcome, Err(why) if why.reason() == HISTORY_UNAVAILABLE) {
-            self.failed.notify_one();
+        let is_unavailable = matches!(&outcome, Err(why) if why.reason() == HISTORY_UNAVAILABLE);
+        if !is_unavailable {
+            return outcome;
         }
+
+        if self.is_of_upstreams {
+            return answer_without_history(relay, call, seen).await;
+        }
+        self.failed.notify_one();
         outcome
     }
 
@@ -219,6 +248,27 @@ impl History {
         out.push(result.as_ref())?;
         Ok(answer::finish(out).await?)
     }
+}
+
+/// Answers a call about the old chain on a follower whose upstreams do not serve that chain. The
+/// node refuses an old height itself. For a hash it would answer `null`, which tells a payment
+/// system that it may pay again.
+async fn answer_without_history(
+    relay: &Relay,
+    call: &Call,
+    seen: &HeadMark,
+) -> Result<Reply, Refused> {
+    let origin = relay.client.origin().unwrap_or_default();
+    let Some(Plan::Hash(Key::Block(hash) | Key::Transaction(hash))) = Plan::of(call, origin) else {
+        return Ok(relay.relay(&call.text, &Route::Read, seen).await);
+    };
+
+    let message = format!(
+        "{hash} is not known: this chain begins at block {}, and no upstream of this follower \
+         serves older blocks now; retry later, or set HISTORY_URL on the follower or its gateway",
+        origin.height()
+    );
+    Err(RpcError::server(message).because(BLOCK_NOT_HELD).into())
 }
 
 /// Returns whether the reply of this chain's nodes stands, whatever the old node has.

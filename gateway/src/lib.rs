@@ -4,6 +4,7 @@
 //!
 //! ```text
 //! process, http, websocket, watch           entry points; `watch` follows registry and nodes
+//! embedded                                  the entry point inside a follower
 //! gateway                                   dispatches each call
 //! admission, shedder, ticket                sheds transactions under overload
 //! submit, batch, receipts, nonce_cache      sends and their receipts
@@ -12,6 +13,7 @@
 //! lookups, floor                            errors in place of `null` while history is missing
 //! relay                                     routing and failover
 //! client, outbox, merging                   requests to one node; concurrent sends, or cheap reads, share one
+//! local                                     calls to the follower in the same process
 //! feed                                      a response that stays open, in place of polls
 //! nodes, sent, pin                          what is known of nodes, transactions and chain
 //! ```
@@ -42,6 +44,7 @@ mod call;
 mod client;
 mod config;
 mod dev;
+mod embedded;
 mod feed;
 mod floor;
 #[doc(hidden)]
@@ -49,6 +52,7 @@ pub mod fuzzing;
 mod gateway;
 mod history;
 mod http;
+mod local;
 mod lookups;
 mod merging;
 mod metrics;
@@ -71,10 +75,14 @@ mod submit;
 mod tests;
 mod ticket;
 mod typed_data;
+mod warning_log;
 mod warnings;
 mod watch;
 mod websocket;
 
-pub use config::{Config, DevAccounts, GatewayArgs, HistoryUrl};
-pub use metrics::declared_metrics;
+pub use config::{Config, DevAccounts, GatewayArgs, HistoryUrl, MAX_RECEIPT_DELAY};
+pub use embedded::{Embedded, EmbeddedConfig, EmbeddedRequest};
+pub use history::{OldEndpoint, OldEndpoints};
+pub use local::LocalNode;
+pub use metrics::{EmbeddedMetrics, declared_metrics};
 pub use process::run;

@@ -21,7 +21,7 @@ pub(crate) struct Metrics {
 }
 
 /// Counters, gauges and histograms.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Series {
     /// Requests of clients.
     pub(crate) requests: Counter,
@@ -56,10 +56,26 @@ impl Default for Series {
     }
 }
 
+/// The metrics of a gateway inside a follower. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct EmbeddedMetrics(Series);
+
+impl EmbeddedMetrics {
+    /// Declares and registers the gauges for warnings. The follower counts its calls itself.
+    pub fn declare(&self, catalog: &mut Catalog<'_>) {
+        self.0.declare_warnings(catalog);
+    }
+}
+
 impl Default for Metrics {
     fn default() -> Self {
+        EmbeddedMetrics::default().into()
+    }
+}
+
+impl From<EmbeddedMetrics> for Metrics {
+    fn from(EmbeddedMetrics(series): EmbeddedMetrics) -> Self {
         let mut registry = Registry::default();
-        let series = Series::default();
         series.declare(&mut Catalog::new(&mut registry));
         Self {
             registry: Mutex::new(registry),
@@ -115,6 +131,16 @@ impl Series {
             "Nodes that respond and have caught up",
             self.nodes.clone(),
         );
+        self.declare_warnings(catalog);
+        catalog.gauge(
+            "axolotl_gateway_resident_memory_bytes",
+            &[],
+            "Resident memory of the process",
+            self.resident.clone(),
+        );
+    }
+
+    fn declare_warnings(&self, catalog: &mut Catalog<'_>) {
         catalog.gauge(
             "axolotl_gateway_warnings",
             &[],
@@ -126,12 +152,6 @@ impl Series {
             &[],
             "1 if HISTORY_URL is set and its node has the block that this chain continues",
             self.history_up.clone(),
-        );
-        catalog.gauge(
-            "axolotl_gateway_resident_memory_bytes",
-            &[],
-            "Resident memory of the process",
-            self.resident.clone(),
         );
     }
 

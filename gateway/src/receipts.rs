@@ -81,6 +81,11 @@ impl Receipts {
         Some((sent_at, self.nonce_reads()?.cached_for(now, &sender)))
     }
 
+    /// Returns whether a call for this receipt may be held back, or wait for a block.
+    pub(crate) fn is_awaited(&self, relay: &Relay, hash: &B256) -> bool {
+        self.recent(relay, hash).is_some()
+    }
+
     /// Answers a call for the receipt of the transaction with this hash.
     pub(crate) async fn answer(
         &self,

@@ -29,6 +29,7 @@ use self::resubmit::Resubmissions;
 use crate::{
     call::request,
     client::{Client, Probe},
+    local::LocalNode,
     merging::ReadCount,
     metrics::Metrics,
     nodes::{Node, Nodes, sort_by_oldest},
@@ -105,6 +106,8 @@ pub(crate) struct Relay {
     upstream: Arc<Upstream>,
     /// The request, which nodes log too.
     pub(crate) request: Option<RequestId>,
+    /// Inside a follower, what takes all calls in place of `client`.
+    pub(crate) local: Option<Arc<dyn LocalNode>>,
 }
 
 impl Deref for Relay {
@@ -117,10 +120,22 @@ impl Deref for Relay {
 
 impl Relay {
     pub(crate) fn new(client: Client) -> Self {
+        Self::with_metrics(client, Metrics::default())
+    }
+
+    /// Returns a relay whose only node is in this process.
+    pub(crate) fn over_local(client: Client, metrics: Metrics, node: Arc<dyn LocalNode>) -> Self {
+        Self {
+            local: Some(node),
+            ..Self::with_metrics(client, metrics)
+        }
+    }
+
+    fn with_metrics(client: Client, metrics: Metrics) -> Self {
         let upstream = Arc::new(Upstream {
             client,
             nodes: Nodes::default(),
-            metrics: Metrics::default(),
+            metrics,
             cheap_reads: ReadCount::default(),
             sent: Mutex::default(),
             rescue: tokio::sync::Mutex::default(),
@@ -130,6 +145,7 @@ impl Relay {
         Self {
             upstream,
             request: None,
+            local: None,
         }
     }
 
@@ -293,6 +309,10 @@ impl Relay {
         body: &Bytes,
         seen: &HeadMark,
     ) -> Result<Reply, Silence> {
+        if let Some(local) = &self.local {
+            return Ok(Box::pin(local.call(body, seen)).await);
+        }
+
         self.client
             .call(node, body, seen, self.request.as_ref())
             .await
@@ -400,6 +420,11 @@ impl Relay {
         calls: Vec<Bytes>,
         seen: &HeadMark,
     ) -> Vec<Result<Reply, Silence>> {
+        // In a shared request, the follower could not name each client to its upstream.
+        if let Some(local) = &self.local {
+            return Box::pin(local.call_all(&calls, seen)).await;
+        }
+
         let (relay, target) = (self.clone(), Arc::clone(node));
         // Boxed, or every relayed call would have room for it twice.
         let request = move |calls: Vec<Bytes>, seen: HeadMark| {

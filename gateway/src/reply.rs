@@ -14,7 +14,7 @@ use axolotl_jsonrpc::{
 };
 use axum::{
     body::{Body, HttpBody},
-    http::{HeaderValue, StatusCode, header},
+    http::{HeaderMap, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
@@ -226,6 +226,11 @@ pub(crate) fn transaction_hash(transaction: &RawValue) -> Option<B256> {
     Some(transaction.hash)
 }
 
+/// Returns the head that a node names in the headers of its answer.
+fn head_in(headers: &HeaderMap) -> Option<HeadMark> {
+    headers.get(HEAD_HEADER)?.to_str().ok()?.parse().ok()
+}
+
 impl Reply {
     /// Reads the head of a node's answer, and all of it if it is small.
     ///
@@ -233,8 +238,7 @@ impl Reply {
     /// When the answer breaks off.
     pub(crate) async fn read(response: reqwest::Response) -> reqwest::Result<Self> {
         let (status, length) = (response.status(), response.content_length());
-        let head = response.headers().get(HEAD_HEADER);
-        let head = head.and_then(|value| value.to_str().ok()?.parse().ok());
+        let head = head_in(response.headers());
         let content = match length {
             Some(0..=MAX_WHOLE_BYTES) => Content::Whole(response.bytes().await?),
             _ => Content::Passing(Body::new(reqwest::Body::from(response))),
@@ -244,6 +248,21 @@ impl Reply {
             head,
             content,
         })
+    }
+
+    /// As [`Self::read`], for the answer of a node in this process.
+    pub(crate) async fn read_local(response: Response) -> Self {
+        let reply = Self {
+            status: response.status(),
+            head: head_in(response.headers()),
+            content: Content::Passing(response.into_body()),
+        };
+
+        // Reading ahead would lose the length, by which memory is reserved for a large answer.
+        match reply.length() {
+            Some(length) if length as u64 > MAX_WHOLE_BYTES => reply,
+            _ => reply.prefetch().await,
+        }
     }
 
     fn whole(status: StatusCode, text: String) -> Self {

@@ -79,6 +79,11 @@ impl<'a> Submission<'a> {
     /// Settles a transaction that found a pool full, after asking that node once more with the client's address. Requests are
     /// shared, so the node took it for part of the gateway's load.
     pub(crate) async fn try_reserve(&self, full: Relayed, seen: &HeadMark) -> Reply {
+        // A local node knew the client at the first attempt.
+        if self.relay.local.is_some() {
+            return self.settle(full).await;
+        }
+
         let client = self.ticket.and_then(Ticket::reserve_for);
         let Some((client, node)) = client.zip(full.node.clone()) else {
             return self.settle(full).await;

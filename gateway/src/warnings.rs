@@ -182,7 +182,7 @@ impl From<reqwest::Error> for HistoryFault {
 impl From<HistoryFault> for Refused {
     fn from(fault: HistoryFault) -> Self {
         let message = format!(
-            "old history is unavailable: the old chain's node {fault}; try again, and check the gateway's HISTORY_URL if this persists"
+            "old history is unavailable: the old chain's node {fault}; try again, and check HISTORY_URL if this persists"
         );
         let mut refused = Self::from(RpcError::server(message).because(HISTORY_UNAVAILABLE));
         // Clients back off by this code.

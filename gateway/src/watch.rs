@@ -23,6 +23,7 @@ use crate::{
     relay::Relay,
     roster,
     sent::{CUT_OFF_TIME, GOSSIP_TIME},
+    warning_log::WarningLog,
     warnings::Warning,
 };
 
@@ -32,8 +33,6 @@ const INTERVAL: Duration = Duration::from_millis(500);
 const SHORT_INTERVAL: Duration = Duration::from_millis(50);
 /// After this time without any node the longer interval holds again.
 const HURRY: Duration = Duration::from_secs(30);
-/// Interval at which warnings that persist are logged again.
-const REMINDER_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// The gateway's background task.
 pub(crate) struct Watch {
@@ -56,9 +55,7 @@ pub(crate) struct Watch {
     saved: Option<Pin>,
     /// Nodes that the registry does not count as healthy either: it reports those.
     down: Vec<String>,
-    /// The conditions of the last poll, and since when each holds.
-    conditions: Vec<(Warning, Instant)>,
-    reminded: Instant,
+    log: WarningLog,
 }
 
 impl Watch {
@@ -99,8 +96,7 @@ impl Watch {
             feed_ended: Arc::default(),
             saved,
             down: Vec::new(),
-            conditions: Vec::new(),
-            reminded: Instant::now(),
+            log: WarningLog::new(),
         }
     }
 
@@ -254,38 +250,10 @@ impl Watch {
     }
 
     fn report(&mut self, found: Vec<Warning>) {
-        let dated = found.into_iter().map(|warning| {
-            let known = self
-                .conditions
-                .iter()
-                .find(|(known, _)| warning.repeats(known));
-            (
-                warning,
-                known.map_or_else(Instant::now, |(_, since)| *since),
-            )
-        });
-        self.conditions = dated.collect();
-        let lasting = self
-            .conditions
-            .iter()
-            .filter(|(warning, since)| since.elapsed() >= warning.delay());
-        let warnings: Vec<Warning> = lasting.map(|(warning, _)| warning.clone()).collect();
-        let mut logged = self.gateway.warnings.send_replace(warnings.clone());
-        if self.reminded.elapsed() >= REMINDER_INTERVAL {
-            self.reminded = Instant::now();
-            logged.clear();
-        }
-        for warning in warnings
-            .iter()
-            .filter(|warning| !logged.iter().any(|old| warning.repeats(old)))
-        {
-            tracing::warn!(code = warning.code(), "{warning}");
-        }
-        self.gateway
-            .relay
-            .metrics
-            .warnings
-            .set(warnings.len() as u64);
+        let warnings = self.log.update(found).to_vec();
+        let count = warnings.len() as u64;
+        self.gateway.warnings.send_replace(warnings);
+        self.gateway.relay.metrics.warnings.set(count);
     }
 }
 

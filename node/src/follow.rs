@@ -3,7 +3,7 @@
 //! ```text
 //! primary upstream ──long poll: head, timeline, new blocks──▶ applier (verifies, executes)
 //! all upstreams ────heads──▶ sync, state sync, backfill, repair ──▶ the same applier
-//! clients ──transactions──▶ primary upstream, or the next
+//! clients ──▶ the gateway's code (front) ──▶ JSON-RPC ──transactions──▶ primary upstream, or the next
 //! ```
 //!
 //! An upstream is believed in nothing that ends up in the chain. [`roster`] decides which one is the primary, and which ones are
@@ -11,6 +11,7 @@
 
 mod endpoint;
 mod forward;
+mod front;
 pub(crate) mod genesis;
 mod health;
 mod roster;
@@ -32,6 +33,7 @@ use tokio_util::sync::CancellationToken;
 use self::{endpoint::Endpoint, roster::Roster, timeline::Abandonment};
 pub(crate) use self::{
     forward::Forwarding,
+    front::front,
     health::readiness,
     watch::{Parts, run},
 };

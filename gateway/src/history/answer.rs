@@ -20,7 +20,6 @@ use serde_json::value::RawValue;
 
 use crate::{
     call::Call,
-    config::HistoryConfig,
     reply::{Refused, Reply},
 };
 
@@ -42,12 +41,11 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    pub(super) fn new(config: &HistoryConfig, connections: Arc<Connections>) -> Self {
-        let max_bytes = config.max_answer_bytes;
+    pub(super) fn new(max_bytes: usize, max_logs: usize, connections: Arc<Connections>) -> Self {
         Self {
             memory: AnswerBudget::new(2 * max_bytes + OTHER_ANSWERS_BYTES, connections),
             max_bytes,
-            max_logs: config.max_logs,
+            max_logs,
         }
     }
 

@@ -1,4 +1,5 @@
-//! Requests to the old node. It has its own HTTP client, which knows no token of this chain.
+//! Requests to the old node. The one at `HISTORY_URL` has its own HTTP client, which knows no token
+//! of this chain.
 
 use std::{
     sync::{
@@ -14,7 +15,11 @@ use axolotl_service::{
     http_client::{self, Trust},
     url_secrets::Secrets,
 };
-use reqwest::{StatusCode, header::CONTENT_TYPE, redirect::Policy};
+use reqwest::{
+    StatusCode,
+    header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue},
+    redirect::Policy,
+};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use tokio::{
@@ -56,11 +61,25 @@ struct Inclusion {
     block_number: Option<U64>,
 }
 
-/// The node at `HISTORY_URL`.
+/// A server that may have the old chain's blocks, and how it is called.
+#[derive(Clone)]
+pub struct OldEndpoint {
+    /// A client that trusts the server's certificate.
+    pub http: reqwest::Client,
+    /// The server's JSON-RPC address. It is never shown.
+    pub url: String,
+    /// The credentials, unless they are in the URL.
+    pub authorization: Option<HeaderValue>,
+    /// What is hidden when an answer of the server is quoted.
+    pub secrets: Secrets,
+}
+
+/// Returns the servers that may have the old chain's blocks now, the preferred one first.
+pub type OldEndpoints = Arc<dyn Fn() -> Vec<OldEndpoint> + Send + Sync>;
+
+/// The node at `HISTORY_URL`, or the upstreams of a follower.
 pub(super) struct OldNode {
-    http: reqwest::Client,
-    url: HistoryUrl,
-    secrets: Secrets,
+    endpoints: OldEndpoints,
     limits: Limits,
     /// The parent of this chain's genesis block.
     last: OnceCell<BlockId>,
@@ -69,8 +88,9 @@ pub(super) struct OldNode {
     is_hung: AtomicBool,
 }
 
-impl OldNode {
-    pub(super) fn new(url: HistoryUrl, trust: Trust, limits: Limits) -> reqwest::Result<Self> {
+impl OldEndpoint {
+    /// Returns the node at `HISTORY_URL`.
+    pub(super) fn named(url: &HistoryUrl, trust: Trust) -> reqwest::Result<Self> {
         // `CA_FILE` usually holds only this chain's CA, which has not signed the old node's certificate.
         let trust = match trust {
             Trust::Reloaded(current) => Trust::Reloaded(Arc::new(move || current().with_system())),
@@ -84,12 +104,21 @@ impl OldNode {
         Ok(Self {
             http,
             secrets: Secrets::of(&url.0),
-            url,
+            url: url.0.to_string(),
+            authorization: None,
+        })
+    }
+}
+
+impl OldNode {
+    pub(super) fn new(endpoints: OldEndpoints, limits: Limits) -> Self {
+        Self {
+            endpoints,
             limits,
             last: OnceCell::new(),
             calls: Semaphore::new(MAX_CALLS),
             is_hung: AtomicBool::new(false),
-        })
+        }
     }
 
     /// Checks the node for one call of a client. A periodic check would let a node that was just wiped or replaced
@@ -122,34 +151,42 @@ impl OldNode {
                 .ok_or(HistoryFault::Unchecked)
         };
         let last = *self.last.get_or_try_init(read).await?;
-        let (height, expected) = (last.number.to(), last.hash);
-        let session = Session {
-            node: self,
-            last: height,
-            _permit: permit,
-        };
-        let block: Option<BlockId> = session
-            .ask("eth_getBlockByNumber", &json!([last.number, false]))
-            .await?;
-        match block.ok_or(HistoryFault::Lacks(height))?.hash {
-            found if found == expected => Ok(session),
-            found => Err(HistoryFault::OtherChain {
-                height,
-                found,
-                expected,
-            }),
+
+        let mut first_fault = None;
+        for endpoint in (self.endpoints)() {
+            let session = Session {
+                node: self,
+                endpoint,
+                last: last.number.to(),
+                _permit: None,
+            };
+            match session.check_last_block(last.hash).await {
+                Ok(()) => {
+                    return Ok(Session {
+                        _permit: permit,
+                        ..session
+                    });
+                }
+                Err(fault) => first_fault = first_fault.or(Some(fault)),
+            }
         }
+        Err(first_fault.unwrap_or(HistoryFault::Unchecked))
     }
 
     async fn post(
         &self,
+        endpoint: &OldEndpoint,
         method: &str,
         params: &Value,
     ) -> Result<Result<RawResult, Refused>, HistoryFault> {
-        let post = self
+        let mut post = endpoint
             .http
-            .post(self.url.0.clone())
+            .post(&endpoint.url)
             .header(CONTENT_TYPE, "application/json");
+        if let Some(authorization) = &endpoint.authorization {
+            post = post.header(AUTHORIZATION, authorization);
+        }
+
         let response = post.body(request("1", method, params)).send().await?;
         let status = response.status();
         // Servers send errors with any status: Nethermind a limit with 503, hosted endpoints with 429.
@@ -159,7 +196,7 @@ impl OldNode {
         };
         let unexpected = |body: &[u8]| HistoryFault::Unexpected {
             status,
-            quote: self.secrets.quote(body),
+            quote: endpoint.secrets.quote(body),
         };
         let reply = Reply::read(response).await?;
         let body = match reply.read_to_end(&self.limits.memory, max_bytes).await {
@@ -172,7 +209,7 @@ impl OldNode {
             (Some(answer), StatusCode::OK) => Ok(answer),
             // Like a revert, it may quote the client, who could test guesses by what gets hidden.
             (Some(Err(why)), StatusCode::BAD_REQUEST) => Ok(Err(why)),
-            (Some(Err(why)), _) => Ok(Err(why.censored(|text| self.secrets.hide(text)))),
+            (Some(Err(why)), _) => Ok(Err(why.censored(|text| endpoint.secrets.hide(text)))),
             _ => Err(unexpected(&body)),
         }
     }
@@ -193,19 +230,38 @@ async fn parent_of_genesis(relay: &Relay) -> Option<BlockId> {
 /// The old node, which has just shown the block that this chain continues.
 pub(super) struct Session<'a> {
     node: &'a OldNode,
+    /// The server that has shown the block. No other one is asked in this session.
+    endpoint: OldEndpoint,
     /// Height of that block.
     pub(super) last: u64,
     _permit: Option<SemaphorePermit<'a>>,
 }
 
 impl Session<'_> {
+    /// Checks that the server's block at the last height is the one that this chain continues.
+    async fn check_last_block(&self, expected: B256) -> Result<(), HistoryFault> {
+        let height = self.last;
+        let block: Option<BlockId> = self
+            .ask("eth_getBlockByNumber", &json!([U64::from(height), false]))
+            .await?;
+
+        match block.ok_or(HistoryFault::Lacks(height))?.hash {
+            found if found == expected => Ok(()),
+            found => Err(HistoryFault::OtherChain {
+                height,
+                found,
+                expected,
+            }),
+        }
+    }
+
     /// Makes a client's call. The inner error is about the call, such as a revert or an answer that is too large.
     pub(super) async fn call(
         &self,
         method: &str,
         params: &Value,
     ) -> Result<Result<RawResult, Refused>, HistoryFault> {
-        let answer = timeout(CALL_TIMEOUT, self.node.post(method, params)).await;
+        let answer = timeout(CALL_TIMEOUT, self.node.post(&self.endpoint, method, params)).await;
         answer.map_err(|_| HistoryFault::Timeout)?
     }
 
@@ -215,13 +271,17 @@ impl Session<'_> {
         method: &'static str,
         params: &Value,
     ) -> Result<T, HistoryFault> {
-        let answer = timeout(LOOKUP_TIMEOUT, self.node.post(method, params)).await;
+        let answer = timeout(
+            LOOKUP_TIMEOUT,
+            self.node.post(&self.endpoint, method, params),
+        )
+        .await;
         match answer.map_err(|_| HistoryFault::Timeout)?? {
             Ok(result) => result.decode().ok_or(HistoryFault::Unreadable),
             Err(Refused { code, message, .. }) => Err(HistoryFault::Refuses {
                 method,
                 code,
-                message: self.node.secrets.quote(message.as_bytes()),
+                message: self.endpoint.secrets.quote(message.as_bytes()),
             }),
         }
     }

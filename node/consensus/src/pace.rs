@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn on_a_chain_with_a_fixed_fee_a_txpool_backlog_lengthens_the_block_interval() {
+    fn on_a_chain_with_a_fixed_fee_blocks_grow_with_the_txpool_backlog() {
         for (per_second, gas_limit, expected) in [
             // Heights take little of the time.
             (100, 20_400_000, 25..=25),

@@ -30,6 +30,8 @@ pub(super) struct Caller {
     pub(super) grant: Grant,
     /// Whether the request asks for short answers.
     pub(super) is_minimal: bool,
+    /// Whether the [front](crate::front) makes the call. It has checked the client's method.
+    pub(super) is_front: bool,
 }
 
 /// One call. Handlers reach the chain, the pool and the limits through it.

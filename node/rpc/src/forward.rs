@@ -39,8 +39,9 @@ pub struct Forwarded<'a> {
     pub method: &'a str,
     /// The parameters of each call.
     pub params: Vec<Value>,
-    /// The client, whose address has its own share of the upstream's pool.
-    pub client: Option<IpAddr>,
+    /// The addresses behind this follower, the nearest last: the one for which the client claims to
+    /// forward, if any, and the client's own. Each subdivides the share of the next one upstream.
+    pub clients: Vec<IpAddr>,
     /// Largest response, at most [`MAX_FORWARDED_BYTES`].
     pub max_bytes: usize,
 }
@@ -65,7 +66,7 @@ async fn ask<T: DeserializeOwned>(
     let calls = Forwarded {
         method,
         params: vec![params],
-        client: None,
+        clients: Vec::new(),
         max_bytes,
     };
     let result = upstream
@@ -126,10 +127,11 @@ impl Forwarder {
         rpc: &RpcCall,
         raws: Vec<Bytes>,
     ) -> Result<Vec<Result<B256, RpcError>>, RpcError> {
+        let clients = [rpc.caller.forwarded_for, rpc.caller.client];
         let calls = Forwarded {
             method: SEND,
             params: raws.iter().map(|raw| json!([raw])).collect(),
-            client: rpc.caller.client,
+            clients: clients.into_iter().flatten().collect(),
             max_bytes: SMALL_BYTES * (raws.len() + 1),
         };
         let verdicts = self.upstream.forward(calls).await?;

@@ -28,8 +28,17 @@ pub(super) fn mark(rpc: &Rpc, head: &Head) -> HeadMark {
 pub(super) async fn around(State(rpc): State<Arc<Rpc>>, request: Request, next: Next) -> Response {
     let seen = request.headers().get(HEAD_HEADER);
     let seen = seen.and_then(|value| value.to_str().ok()?.parse::<HeadMark>().ok());
+    at(&rpc, seen, next.run(request)).await
+}
+
+/// Returns `answer` with the head, or the refusal if the chain does not reach `seen` in time.
+pub(super) async fn at(
+    rpc: &Rpc,
+    seen: Option<HeadMark>,
+    answer: impl Future<Output = Response>,
+) -> Response {
     let mut response = match seen {
-        Some(seen) if !reach(&rpc, &seen).await => {
+        Some(seen) if !reach(rpc, &seen).await => {
             let head = rpc.head_height();
             let text = format!(
                 "this node is at block {head}, and the client has seen block {}; retry, or use another node",
@@ -37,9 +46,9 @@ pub(super) async fn around(State(rpc): State<Arc<Rpc>>, request: Request, next: 
             );
             refuse(StatusCode::SERVICE_UNAVAILABLE, RpcError::limit(text))
         }
-        _ => next.run(request).await,
+        _ => answer.await,
     };
-    let head = mark(&rpc, &rpc.chain().head()).to_string();
+    let head = mark(rpc, &rpc.chain().head()).to_string();
     if let Ok(value) = HeaderValue::from_str(&head) {
         let name = HeaderName::from_static(HEAD_HEADER);
         response.headers_mut().insert(name, value);

@@ -49,6 +49,7 @@ use super::{
     envelope::{self, Body as Calls, Call},
     error::RpcError,
     eth::send,
+    front::{self, StartFront},
     groups::MAX_JOBS,
     heads, merged,
     params::Params,
@@ -107,8 +108,26 @@ pub fn serve(
     context: RpcContext,
     shutdown: CancellationToken,
 ) -> io::Result<Pin<Box<dyn Future<Output = ()> + Send>>> {
+    serve_behind(None, listener, tls, context, shutdown)
+}
+
+/// As [`serve`], with a front that sees each body first if there is one to start.
+///
+/// # Errors
+/// As for [`serve`], and when the front cannot start.
+pub fn serve_behind(
+    start_front: Option<StartFront>,
+    listener: TcpListener,
+    tls: Option<ServerTls>,
+    context: RpcContext,
+    shutdown: CancellationToken,
+) -> io::Result<Pin<Box<dyn Future<Output = ()> + Send>>> {
     let address = listener.local_addr()?;
     let rpc = Rpc::new(context, shutdown.clone());
+    if let Some(start) = start_front {
+        front::install(&rpc, start)?;
+    }
+
     let server = HttpServer {
         name: "JSON-RPC",
         connections: Arc::clone(&rpc.connections),
@@ -197,6 +216,7 @@ async fn greet(
         grant,
         request: request.extensions().get().cloned(),
         is_minimal: false,
+        is_front: false,
     };
     let (socket, served) = (Socket { rpc, caller }, connection.clone());
     upgrade(
@@ -227,8 +247,9 @@ async fn handle(
     let is_feed = is_minimal && status_feed::is_accepted(request.headers());
     let asked = request.extensions().get::<RequestId>().cloned();
     let is_merged = request.headers().contains_key(MERGED_HEADER);
+    let headers = rpc.front.get().map(|_| request.headers().clone());
     let body = match read_body(&rpc, request).await {
-        Ok(body) => body,
+        Ok(body) => axum::body::Bytes::from_owner(body),
         Err(refusal) => return refusal,
     };
     // Its connection does not count as busy, so it gives way to clients.
@@ -239,26 +260,22 @@ async fn handle(
     let caller = Caller {
         request: asked,
         is_minimal,
+        is_front: false,
         client,
         forwarded_for,
         subscriber: None,
         grant,
     };
     let busy = connection.map(|Extension(connection)| connection.busy());
-    let reply = if is_merged && merged::fits(&body) {
-        process_merged(&rpc, &caller, body).await
+    // Merged reads need no front: the node defers those that fail, and they come again alone.
+    let mut response = if is_merged && merged::fits(&body) {
+        respond(process_merged(&rpc, &caller, body).await)
+    } else if let Some(answer) = front::offer(&rpc, &caller, headers.as_ref(), &body) {
+        answer.await
     } else {
-        process(&rpc, &caller, &body).await
+        respond(process(&rpc, &caller, &body).await)
     };
     drop(busy);
-    let mut response = match reply {
-        Some(answer) => {
-            let json = HeaderValue::from_static("application/json");
-            let body = axum::body::Body::new(answer.into_body());
-            ([(header::CONTENT_TYPE, json)], body).into_response()
-        }
-        None => StatusCode::NO_CONTENT.into_response(),
-    };
     if is_merged {
         let places = HeaderValue::from(merged::places(rpc.limits()));
         response.headers_mut().insert(MERGED_HEADER, places);
@@ -266,8 +283,23 @@ async fn handle(
     response
 }
 
+/// Returns the response with the answer to a body, or without one if it held only notifications.
+pub(super) fn respond(answer: Option<AnswerBuffer>) -> Response {
+    let Some(answer) = answer else {
+        return StatusCode::NO_CONTENT.into_response();
+    };
+
+    let json = HeaderValue::from_static("application/json");
+    let body = axum::body::Body::new(answer.into_body());
+    ([(header::CONTENT_TYPE, json)], body).into_response()
+}
+
 /// Answers a batch of merged reads.
-async fn process_merged(rpc: &Arc<Rpc>, caller: &Caller, body: Body) -> Option<AnswerBuffer> {
+async fn process_merged(
+    rpc: &Arc<Rpc>,
+    caller: &Caller,
+    body: axum::body::Bytes,
+) -> Option<AnswerBuffer> {
     let arrived = Instant::now();
     let batch = begin(rpc, caller, arrived + rpc.limits().request_timeout);
     let _abandoned = batch.call_deadline.abandon_on_drop();
@@ -421,7 +453,7 @@ async fn perform(
     let content = content.and_then(|(method, params)| Ok((method, Params::parse(params)?)));
     let (method, params) = content.inspect_err(|error| metrics.unreadable(error))?;
     let began = Instant::now();
-    let is_allowed = rpc.context.access.allows(&caller.grant, &method);
+    let is_allowed = rpc.allows(caller, &method);
     caller.grant.count(is_allowed);
     if !is_allowed {
         let error = envelope::unknown_method(&method).because("method_not_allowed");
@@ -442,8 +474,7 @@ pub(super) const SEND: &str = "eth_sendRawTransaction";
 /// Returns the transaction that a call sends, if it can be admitted together with its neighbours in a batch.
 fn transaction_in(rpc: &Rpc, caller: &Caller, call: &Call<'_>) -> Option<Bytes> {
     let (method, params) = call.content.as_ref().ok()?;
-    (method == SEND && rpc.context.access.allows(&caller.grant, SEND))
-        .then(|| send::groupable((*params)?))?
+    (method == SEND && rpc.allows(caller, SEND)).then(|| send::groupable((*params)?))?
 }
 
 /// As [`perform`] for each of several calls that send these transactions.

@@ -11,7 +11,7 @@
 //! written; a connection starts no further request before that. Filters, subscriptions and WebSocket are those of
 //! [`axolotl_jsonrpc`], fed by `source` and `websocket`. `docs/json-rpc.md` lists the methods. `snapshot` and
 //! `block_stream` serve backups on the same port, and `status_feed` keeps gateways up to date. [`followers`] serves
-//! followers, and on one of them `forward` stands in for the pool.
+//! followers, and on one of them `forward` stands in for the pool, and `front` lets the gateway's code see each body first.
 //!
 //! Guarantees: only durable (hence final) blocks are visible, so a receipt that was given once stays;
 //! nothing a client sends makes the node hold more than [`RpcLimits`] allow.
@@ -30,6 +30,7 @@ mod export;
 mod fair_semaphore;
 pub mod followers;
 mod forward;
+mod front;
 #[doc(hidden)]
 pub mod fuzzing;
 mod groups;
@@ -53,7 +54,12 @@ mod trace_memory;
 mod websocket;
 mod yielding;
 
-use std::{num::NonZero, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    num::NonZero,
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use axolotl_chain::Chain;
 use axolotl_common::SignedRecord;
@@ -82,7 +88,8 @@ use axolotl_jsonrpc::{
 pub use axolotl_service::origins::{Origins, ParseOriginsError};
 pub use error::{ErrorKind, RpcError};
 pub use forward::{Forwarded, MAX_FORWARDED_BYTES, Relayed, Upstream};
-pub use http::serve;
+pub use front::{Backend, Front, FrontRequest, StartFront};
+pub use http::{serve, serve_behind};
 pub use metrics::{ReadTimes, RpcMetrics};
 
 use answers::{AnswerBudget, AnswerBuffer};
@@ -281,6 +288,8 @@ struct Rpc {
     followers: followers::Followers,
     /// Set on a follower.
     forwarder: Option<forward::Forwarder>,
+    /// Set on a follower, before the first request.
+    front: OnceLock<Box<dyn Front>>,
     /// Cancelled when the node shuts down.
     closing: CancellationToken,
 }
@@ -309,6 +318,7 @@ impl Rpc {
         Arc::new(Self {
             followers: followers::Followers::new(limits),
             forwarder: context.node.upstream().map(forwarder),
+            front: OnceLock::new(),
             context,
             filters: Filters::default(),
             tips: Mutex::default(),
@@ -328,6 +338,11 @@ impl Rpc {
             exports: export::Exports::new(),
             closing,
         })
+    }
+
+    /// Returns whether a caller may call a method now.
+    fn allows(&self, caller: &call::Caller, method: &str) -> bool {
+        caller.is_front || self.context.access.allows(&caller.grant, method)
     }
 
     fn chain(&self) -> &Chain {

@@ -12,9 +12,19 @@ use axolotl_jsonrpc::{
     websocket::{Backend, Message},
 };
 use axolotl_ledger::Tx;
-use axolotl_service::rpc_access::Grant;
-use axum::body::Bytes;
-use futures::stream::{self, BoxStream};
+use axolotl_service::{
+    http_server::websocket::{CloseCode, End},
+    rpc_access::Grant,
+};
+use axum::{
+    body::{Bytes, HttpBody},
+    http::StatusCode,
+    response::Response,
+};
+use futures::{
+    StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
 use serde_json::{Value, json};
 use tokio::sync::broadcast::Receiver;
 
@@ -24,7 +34,7 @@ use crate::{
     convert,
     error::RpcError,
     eth::blocks::need_receipts,
-    heads,
+    front, heads,
     http::process,
 };
 
@@ -52,9 +62,33 @@ impl Backend for Socket {
             subscriber: Some(subscriber),
             ..self.caller.clone()
         };
+        if let Some(answer) = front::offer(&self.rpc, &caller, None, &body) {
+            return message_of(answer.await).await;
+        }
+
         let answer = process(&self.rpc, &caller, &body).await?;
         Some(Message::Whole(answer.into_parts()))
     }
+}
+
+/// Returns the message with the front's answer; `None` if the body held only notifications.
+async fn message_of(response: Response) -> Option<Message> {
+    if response.status() == StatusCode::NO_CONTENT {
+        return None;
+    }
+
+    let body = response.into_body();
+    let is_complete = body.size_hint().exact().is_some();
+    let broken_off = |_| End::new(CloseCode::Again, "an answer broke off; repeat the call");
+    let parts = body.into_data_stream().map_err(broken_off);
+    if !is_complete {
+        return Some(Message::Streamed(parts.boxed()));
+    }
+
+    Some(match parts.try_collect().await {
+        Ok(parts) => Message::Whole(parts),
+        Err(end) => Message::Streamed(stream::iter([Err(end)]).boxed()),
+    })
 }
 
 impl EventSource for Socket {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axolotl_engine::engine::EngineMetrics;
+use axolotl_gateway::EmbeddedMetrics;
 use axolotl_metrics::{Catalog, spans::Spans};
 use axolotl_rpc::RpcMetrics;
 use prometheus_client::registry::Registry;
@@ -15,6 +16,8 @@ pub(super) struct Meters {
     pub(super) spans: Spans,
     pub(super) engine: EngineMetrics,
     pub(super) rpc: RpcMetrics,
+    /// Those of the gateway inside a follower.
+    pub(super) gateway: EmbeddedMetrics,
     /// What a scrape reads.
     pub(super) exported: Arc<Metrics>,
 }
@@ -40,7 +43,14 @@ impl Meters {
         if let Some(tls) = &config.rpc_tls {
             tls.expiry().declare(&mut catalog);
         }
+
+        let gateway = EmbeddedMetrics::default();
+        if config.follow.is_some() {
+            gateway.declare(&mut catalog);
+        }
+
         Self {
+            gateway,
             spans,
             engine,
             rpc,

@@ -196,6 +196,8 @@ impl Services {
             access: config.rpc_access.clone(),
             metrics: consensus.meters.rpc.clone(),
         };
+        let metrics = consensus.meters.gateway.clone();
+        let front = follow::front(config, self.node.follower.clone(), &storage.chain, metrics);
         let tls = config.rpc_tls.clone();
         // A follower's blocks below the trusted one may still turn out to be false.
         let trusted = config.follow.as_ref().and(config.trusted_block);
@@ -205,7 +207,8 @@ impl Services {
         self.tasks.spawn(async move {
             let proven = async { heads.wait_for(|head| head.height() >= lowest).await.is_ok() };
             shutdown.run_until_cancelled(proven).await;
-            let serve = |listener| axolotl_rpc::serve(listener, tls, context, shutdown);
+            let serve =
+                |listener| axolotl_rpc::serve_behind(front, listener, tls, context, shutdown);
             let server =
                 server_runtime::run("json-rpc", server_runtime::rpc_threads(), listener, serve);
             let outcome = server.await.context("JSON-RPC failed");

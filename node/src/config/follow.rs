@@ -1,9 +1,10 @@
 //! The settings of a follower, and of a node that serves followers.
 
-use std::{fmt, path::PathBuf};
+use std::{fmt, path::PathBuf, time::Duration};
 
 use anyhow::{Context, ensure};
 use axolotl_common::tokens::ca_hash_in;
+use axolotl_gateway::{HistoryUrl, MAX_RECEIPT_DELAY};
 use axolotl_service::{http_client::Trust, rpc_access::TokenFile, url_secrets};
 use axolotl_settings::{
     Faults,
@@ -30,6 +31,21 @@ pub(super) struct FollowArgs {
     /// CA bundle (PEM) for HTTPS connections to the upstreams, beside the system's CAs. Reloaded without a restart.
     #[arg(long, env = "FOLLOW_CA_FILE", add = Input::Reloaded, add = Security, add = Managed::PerNode)]
     follow_ca_file: Option<PathBuf>,
+    /// On a follower, the JSON-RPC URL of a frozen node of the chain that this one continues; if unset, the upstreams are
+    /// asked for the blocks before the genesis. Other nodes ignore it.
+    #[arg(long, env = "HISTORY_URL", value_name = "URL", add = Secret, add = Managed::OnRequest)]
+    #[arg(value_parser = value::expecting("http://host:port or https://host/path", HistoryUrl::parse))]
+    history_url: Option<HistoryUrl>,
+    /// On a follower, how long clients cache a nonce (ethers does for 250ms). Their receipts are held back until it has
+    /// expired. With `0s`, receipts are neither held back nor waited for. Other nodes ignore it.
+    #[arg(
+        long,
+        env = "RECEIPT_DELAY",
+        default_value = "250ms",
+        value_name = "TIME"
+    )]
+    #[arg(value_parser = value::time(Duration::ZERO..=MAX_RECEIPT_DELAY), add = Managed::OnRequest)]
+    receipt_delay: Duration,
     /// Let followers sync from this node: `true` or `false`; if unset, followers and the nodes of a development chain do.
     #[arg(long, env = "SERVE_FOLLOWERS", value_parser = value::boolean())]
     pub(super) serve_followers: Option<bool>,
@@ -61,6 +77,10 @@ pub struct FollowSettings {
     pub token: Option<TokenFile>,
     /// Whose certificates count.
     pub trust: Trust,
+    /// The node that serves the blocks below the origin in their place.
+    pub history_url: Option<HistoryUrl>,
+    /// How long the follower's clients cache a nonce.
+    pub receipt_delay: Duration,
 }
 
 impl FollowArgs {
@@ -104,6 +124,8 @@ impl FollowArgs {
             upstreams,
             token,
             trust,
+            history_url: self.history_url,
+            receipt_delay: self.receipt_delay,
         })
     }
 }

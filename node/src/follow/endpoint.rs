@@ -4,6 +4,7 @@ use std::{fmt, net::IpAddr, time::Duration};
 
 use alloy_primitives::keccak256;
 use axolotl_common::{Hash, PublicKey};
+use axolotl_gateway::OldEndpoint;
 use axolotl_network::limits::MAX_SYNC_RESPONSE_BYTES;
 use axolotl_rpc::followers::protocol::{self, METHOD, SyncRequest};
 use axolotl_service::{
@@ -144,20 +145,45 @@ impl Endpoint {
         PublicKey(keccak256(&self.url).0)
     }
 
-    /// Posts calls in the name of a `client`, and returns the body of the response.
+    /// Returns the credentials of its URL, or else the current token.
+    fn authorization(&self) -> Option<HeaderValue> {
+        let token = || Some(self.token.as_ref()?.outgoing()?.header());
+        self.credentials.clone().or_else(token)
+    }
+
+    /// Returns what must not be quoted from its answers. A proxy may repeat the request in them,
+    /// with the URL and the token.
+    fn current_secrets(&self) -> Secrets {
+        match self.token.as_ref().and_then(TokenFile::outgoing) {
+            Some(token) => self.secrets.clone().with(token.reveal()),
+            None => self.secrets.clone(),
+        }
+    }
+
+    /// Returns how the gateway's code asks it for blocks below the origin.
+    pub(super) fn for_old_history(&self) -> OldEndpoint {
+        OldEndpoint {
+            http: self.http.clone(),
+            url: self.url.clone(),
+            authorization: self.authorization(),
+            secrets: self.current_secrets(),
+        }
+    }
+
+    /// Posts calls in the name of `clients`, the nearest last, and returns the body of the response.
     pub(super) async fn post(
         &self,
         calls: &Value,
-        client: Option<IpAddr>,
+        clients: &[IpAddr],
         bounds: Bounds,
     ) -> Result<Vec<u8>, Trouble> {
-        let token = || Some(self.token.as_ref()?.outgoing()?.header());
         let mut request = self.http.post(&self.url).json(calls).timeout(bounds.time);
-        if let Some(authorization) = self.credentials.clone().or_else(token) {
+        if let Some(authorization) = self.authorization() {
             request = request.header(AUTHORIZATION, authorization);
         }
-        if let Some(client) = client {
-            request = request.header("x-forwarded-for", client.to_string());
+        if !clients.is_empty() {
+            let addresses = Vec::from_iter(clients.iter().map(IpAddr::to_string));
+            request = request.header("x-forwarded-for", addresses.join(", "));
         }
         let unreachable = |error| Trouble::Unreachable {
             why: self.secrets.hide(&http_client::root_cause(&error)),
@@ -182,12 +208,9 @@ impl Endpoint {
         })
     }
 
-    /// Returns the beginning of an upstream's text. A proxy may repeat the request in it, with the URL and the token.
+    /// Returns the beginning of an upstream's text.
     fn quote(&self, text: &[u8]) -> String {
-        match self.token.as_ref().and_then(TokenFile::outgoing) {
-            Some(token) => self.secrets.clone().with(token.reveal()).quote(text),
-            None => self.secrets.quote(text),
-        }
+        self.current_secrets().quote(text)
     }
 
     pub(super) fn outcome<'a>(
@@ -228,7 +251,7 @@ impl Endpoint {
             &json!([protocol::encode(request), self.follower]),
         );
         let bytes = MAX_SYNC_BYTES;
-        let body = self.post(&call, None, Bounds { time, bytes }).await?;
+        let body = self.post(&call, &[], Bounds { time, bytes }).await?;
         let response = serde_json::from_slice(&body).map_err(|_| Trouble::Malformed)?;
         let result = self.outcome(response).map_err(Trouble::Refused)?;
         let text: String = serde_json::from_str(result.get()).map_err(|_| Trouble::Malformed)?;

@@ -1,0 +1,259 @@
+//! The gateway inside a follower, in front of that follower's own JSON-RPC server (decision 89).
+//!
+//! The follower keeps its port, and checks certificate, origin and token. It then offers each body
+//! to [`Embedded::answer`]. The gateway takes a body if one of its calls needs more than a node
+//! does: a transaction, the receipt of a recent one, or history below the origin. It answers such
+//! a body with the same code as `axolotl gateway`, whose only node is the [`LocalNode`].
+//!
+//! There is no registry, pin, signer or faucet. The node is never probed and never lost, so clients
+//! of a follower that is syncing or cut off get that follower's own answers.
+
+use std::{
+    net::IpAddr,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use axolotl_common::{Hash, Origin, head_mark::HEAD_HEADER};
+use axolotl_service::{
+    http_client::Trust,
+    http_server::Connections,
+    origins::Origins,
+    rpc_access::{Grant, RpcAccess},
+    tls::Expiry,
+};
+use axum::{
+    http::HeaderMap,
+    response::{IntoResponse, Response},
+};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use tokio::time::sleep;
+
+use crate::{
+    call::{Call, Calls, Kind},
+    client::Client,
+    config::{DevAccounts, HistoryConfig, HistoryUrl},
+    gateway::{Caller, Gateway, Parts},
+    history::{History, OldEndpoints, monitor},
+    local::LocalNode,
+    metrics::EmbeddedMetrics,
+    nodes::NodeEndpoints,
+    nonce_cache,
+    relay::Relay,
+    warning_log::WarningLog,
+    warnings::Warning,
+};
+
+/// Name and address of the only node.
+const LOCAL: &str = "local";
+/// Interval at which warnings are updated. The old node is not checked more often.
+const WARNING_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What an embedded gateway takes from its follower.
+pub struct EmbeddedConfig {
+    /// The hash of the chain's genesis.
+    pub genesis: Hash,
+    /// The chain's ID.
+    pub chain_id: u64,
+    /// The height at which the chain begins.
+    pub origin: Origin,
+    /// The allowed methods. The follower has already admitted each client.
+    pub access: RpcAccess,
+    /// The allowed web pages.
+    pub origins: Origins,
+    /// How long clients cache a nonce.
+    pub receipt_delay: Duration,
+    /// The node of the old chain, if the operator has named one.
+    pub history_url: Option<HistoryUrl>,
+    /// Whose certificates count for that node, beside the system's.
+    pub trust: Trust,
+    /// The upstreams, which are asked for old history if there is no such node.
+    pub upstreams: OldEndpoints,
+    /// Largest answer with old history, in bytes.
+    pub max_answer_bytes: usize,
+    /// Most logs in such an answer.
+    pub max_logs: usize,
+    /// The end of the follower's certificate.
+    pub certificate: Expiry,
+    /// The gauges that show the warnings.
+    pub metrics: EmbeddedMetrics,
+}
+
+/// A body from a client that the follower has admitted.
+pub struct EmbeddedRequest<'a> {
+    /// One call, or a batch.
+    pub body: &'a Bytes,
+    /// The headers of an HTTP request; `None` for a WebSocket message.
+    pub headers: Option<&'a HeaderMap>,
+    /// The client's address.
+    pub client: Option<IpAddr>,
+    /// The address for which the client claims to forward.
+    pub forwarded_for: Option<IpAddr>,
+    /// The rights of the client's token.
+    pub grant: &'a Grant,
+    /// The node, which takes each call for one of this client.
+    pub node: Arc<dyn LocalNode>,
+}
+
+/// See the [module](self).
+pub struct Embedded {
+    gateway: Gateway,
+}
+
+impl Embedded {
+    /// Starts the gateway, whose tasks end with the current runtime. `node` takes the gateway's own
+    /// calls, and `connections` are those of the follower's clients.
+    ///
+    /// # Errors
+    /// When an HTTP client cannot be built.
+    pub fn start(
+        config: EmbeddedConfig,
+        node: Arc<dyn LocalNode>,
+        connections: Arc<Connections>,
+    ) -> reqwest::Result<Self> {
+        let client = Client::new(config.trust.clone(), None, Some(config.genesis))?;
+        client.set_chain(config.chain_id, config.origin);
+        let relay = Relay::over_local(client, config.metrics.clone().into(), node);
+        add_local_node(&relay);
+
+        let history = old_history(&config, &connections)?;
+        let gateway = Gateway::assemble(
+            relay,
+            Parts {
+                origins: config.origins,
+                access: config.access,
+                receipt_delay: config.receipt_delay,
+                dev_accounts: DevAccounts::Never,
+                connections,
+                history,
+            },
+        );
+
+        // An upstream is no frozen node, and most have no old history: that is no fault to report.
+        let monitored = config.history_url.and(gateway.history.clone());
+        let relay = gateway.relay.clone();
+        tokio::spawn(report_warnings(relay, monitored, config.certificate));
+
+        Ok(Self { gateway })
+    }
+
+    /// Returns the answer to a body; `None` if the node is to answer it alone.
+    pub fn answer(&self, request: EmbeddedRequest<'_>) -> Option<BoxFuture<'static, Response>> {
+        let caller = Caller {
+            client: request.client,
+            subscriber: None,
+            may_cache_nonces: request.headers.is_none_or(may_cache_nonces),
+            grant: request.grant.clone(),
+        };
+
+        let mut calls = Calls::read(request.body);
+        for call in calls.as_mut_slice() {
+            if self.is_state_of_node(call) {
+                call.kind = Kind::Once;
+            }
+        }
+
+        let listed = &*calls.as_mut_slice();
+        if !listed.iter().any(|call| self.needs_gateway(call, &caller)) {
+            if caller.may_cache_nonces {
+                self.gateway.receipts.note_nonce_reads(listed);
+            }
+            return None;
+        }
+
+        let mut gateway = self.gateway.clone();
+        gateway.relay.local = Some(request.node);
+        let body = request.body.clone();
+        Some(Box::pin(async move {
+            let seen = gateway.newest(None);
+            let reply = gateway.answer_calls(&body, calls, caller, seen).await;
+            reply.into_response()
+        }))
+    }
+
+    /// Returns whether a call is about a subscription or filter that the node keeps. The gateway
+    /// keeps the filters only where they may have to reach below the origin.
+    fn is_state_of_node(&self, call: &Call) -> bool {
+        match call.kind {
+            Kind::Subscribe | Kind::Unsubscribe => true,
+            Kind::Filter(_) => self.gateway.history.is_none(),
+            _ => false,
+        }
+    }
+
+    /// Returns whether the gateway may give a better answer to a call than the node alone.
+    fn needs_gateway(&self, call: &Call, caller: &Caller) -> bool {
+        let gateway = &self.gateway;
+        let is_for_gateway = match &call.kind {
+            Kind::Signed { .. } | Kind::Filter(_) => true,
+            Kind::Receipt(hash) if gateway.receipts.is_awaited(&gateway.relay, hash) => true,
+            _ => gateway.history_for(call).is_some(),
+        };
+        is_for_gateway && gateway.access.allows(&caller.grant, &call.method)
+    }
+}
+
+/// Returns whether the sender of these headers may cache nonces. A gateway names a head and no user
+/// agent. It holds receipts back itself, and only from those of its clients that need it.
+fn may_cache_nonces(headers: &HeaderMap) -> bool {
+    let is_gateway = headers.contains_key(HEAD_HEADER) && !headers.contains_key("user-agent");
+    !is_gateway && nonce_cache::may_cache(headers)
+}
+
+/// Enters the local node as the only one, and as ready for good.
+fn add_local_node(relay: &Relay) {
+    let place = NodeEndpoints {
+        name: LOCAL.to_owned(),
+        urls: Vec::new(),
+        peer_id: None,
+        is_observer: false,
+    };
+    relay.nodes.follow(std::iter::once(place));
+
+    for node in relay.nodes.all().iter() {
+        node.set_ready(true);
+        node.set_address(Some(LOCAL.into()));
+    }
+}
+
+/// Returns the source of the blocks below the origin, unless there are none and none is named.
+fn old_history(
+    config: &EmbeddedConfig,
+    connections: &Arc<Connections>,
+) -> reqwest::Result<Option<History>> {
+    let connections = Arc::clone(connections);
+    let max_answer_bytes = config.max_answer_bytes;
+    let max_logs = config.max_logs;
+
+    if let Some(url) = config.history_url.clone() {
+        let named = HistoryConfig {
+            url,
+            max_answer_bytes,
+            max_logs,
+        };
+        return History::new(&named, config.trust.clone(), connections).map(Some);
+    }
+
+    let upstreams = Arc::clone(&config.upstreams);
+    let of_upstreams = || History::of_upstreams(upstreams, max_answer_bytes, max_logs, connections);
+    Ok((!config.origin.is_zero()).then(of_upstreams))
+}
+
+/// Logs and counts the warnings about the old node and the certificate.
+async fn report_warnings(relay: Relay, history: Option<Arc<History>>, certificate: Expiry) {
+    let of_history = history.map(|history| monitor::spawn(history, relay.clone()));
+    let mut log = WarningLog::new();
+
+    loop {
+        let due = certificate.due(SystemTime::now());
+        let mut found = Vec::from_iter(due.map(Warning::of_certificate));
+        if let Some(of_history) = &of_history {
+            found.extend_from_slice(&of_history.borrow());
+        }
+
+        let warnings = log.update(found);
+        relay.metrics.warnings.set(warnings.len() as u64);
+        sleep(WARNING_INTERVAL).await;
+    }
+}

@@ -1,0 +1,116 @@
+//! The place of the gateway's code on a follower (decision 89).
+//!
+//! ```text
+//! http, websocket ──admitted body──▶ Front ──declines──▶ http::process
+//!                                      └────takes it───▶ Backend ──▶ http::process
+//! ```
+//!
+//! The server still owns the port, and admits clients. A [`Backend`] has no address, so nobody but
+//! the front can reach the calls that skip the check of methods.
+
+use std::{
+    net::IpAddr,
+    sync::{Arc, Weak},
+};
+
+use axolotl_common::head_mark::HeadMark;
+use axolotl_service::{http_server::Connections, rpc_access::Grant};
+use axum::{
+    body::Bytes,
+    http::{HeaderMap, StatusCode},
+    response::Response,
+};
+use futures::future::BoxFuture;
+
+use crate::{
+    Rpc, RpcError,
+    call::Caller,
+    heads,
+    http::{process, refuse, respond},
+};
+
+/// What sees each body before the node does.
+pub trait Front: Send + Sync {
+    /// Returns the answer to a body; `None` leaves the body to the node. A front that answers must
+    /// check and count each call against the client's grant.
+    fn answer(&self, request: FrontRequest<'_>) -> Option<BoxFuture<'static, Response>>;
+}
+
+/// A body from a client that the server has admitted.
+pub struct FrontRequest<'a> {
+    /// One call, or a batch.
+    pub body: &'a Bytes,
+    /// The headers of an HTTP request; `None` for a WebSocket message.
+    pub headers: Option<&'a HeaderMap>,
+    /// The client's address.
+    pub client: Option<IpAddr>,
+    /// The address for which the client claims to forward.
+    pub forwarded_for: Option<IpAddr>,
+    /// The rights of the client's token.
+    pub grant: &'a Grant,
+    /// Takes the front's calls as this client's: they wait in its queues, and name it upstream.
+    pub backend: Backend,
+}
+
+/// The node, as its front calls it.
+#[derive(Clone)]
+pub struct Backend {
+    /// Weak, because the server owns the front. A cycle would keep the chain open at shutdown.
+    rpc: Weak<Rpc>,
+    caller: Caller,
+}
+
+impl Backend {
+    fn new(rpc: &Arc<Rpc>, client: &Caller) -> Self {
+        // The front looks things up with methods that its client may not have.
+        let caller = Caller {
+            grant: Grant::default(),
+            is_front: true,
+            ..client.clone()
+        };
+        Self {
+            rpc: Arc::downgrade(rpc),
+            caller,
+        }
+    }
+
+    /// Answers a body as over HTTP, once the chain has reached `seen`.
+    pub async fn answer(self, body: Bytes, seen: HeadMark) -> Response {
+        let Some(rpc) = self.rpc.upgrade() else {
+            let stopping = RpcError::limit("this node is stopping; use another node".into());
+            return refuse(StatusCode::SERVICE_UNAVAILABLE, stopping);
+        };
+
+        let answer = async { respond(process(&rpc, &self.caller, &body).await) };
+        heads::at(&rpc, Some(seen), answer).await
+    }
+}
+
+/// Starts a front, given the node for its own calls and the connections of the node's clients.
+pub type StartFront =
+    Box<dyn FnOnce(Backend, Arc<Connections>) -> std::io::Result<Box<dyn Front>> + Send>;
+
+/// Puts a front before the node.
+pub(super) fn install(rpc: &Arc<Rpc>, start: StartFront) -> std::io::Result<()> {
+    let backend = Backend::new(rpc, &Caller::default());
+    let front = start(backend, Arc::clone(&rpc.connections))?;
+    rpc.front.get_or_init(|| front);
+    Ok(())
+}
+
+/// Offers a body to the front, if the node has one. Returns the answer if the front takes it.
+pub(super) fn offer(
+    rpc: &Arc<Rpc>,
+    caller: &Caller,
+    headers: Option<&HeaderMap>,
+    body: &Bytes,
+) -> Option<BoxFuture<'static, Response>> {
+    rpc.front.get()?.answer(FrontRequest {
+        body,
+        headers,
+        client: caller.client,
+        forwarded_for: caller.forwarded_for,
+        grant: &caller.grant,
+        backend: Backend::new(rpc, caller),
+    })
+}

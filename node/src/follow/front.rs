@@ -1,0 +1,85 @@
+//! Joins the gateway's code to a follower's JSON-RPC server (decision 89). Neither package knows
+//! the other.
+
+use std::{io, sync::Arc};
+
+use axolotl_chain::Chain;
+use axolotl_common::head_mark::HeadMark;
+use axolotl_gateway::{
+    Embedded, EmbeddedConfig, EmbeddedMetrics, EmbeddedRequest, LocalNode, OldEndpoint,
+};
+use axolotl_rpc::{Backend, Front, FrontRequest, StartFront};
+use axum::response::Response;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+
+use super::Follower;
+use crate::config::Config;
+
+/// The gateway, as the server sees it.
+struct GatewayInFront(Embedded);
+
+impl Front for GatewayInFront {
+    fn answer(&self, request: FrontRequest<'_>) -> Option<BoxFuture<'static, Response>> {
+        self.0.answer(EmbeddedRequest {
+            body: request.body,
+            headers: request.headers,
+            client: request.client,
+            forwarded_for: request.forwarded_for,
+            grant: request.grant,
+            node: Arc::new(ServerBehind(request.backend)),
+        })
+    }
+}
+
+/// The server, as the gateway sees it.
+struct ServerBehind(Backend);
+
+impl LocalNode for ServerBehind {
+    fn answer(&self, body: Bytes, seen: HeadMark) -> BoxFuture<'static, Response> {
+        Box::pin(self.0.clone().answer(body, seen))
+    }
+}
+
+/// Returns what starts the gateway of a follower; `None` for any other node.
+pub(crate) fn front(
+    config: &Config,
+    follower: Option<Arc<Follower>>,
+    chain: &Chain,
+    metrics: EmbeddedMetrics,
+) -> Option<StartFront> {
+    let settings = config.follow.as_ref()?;
+    let follower = follower?;
+    let certificate = config.rpc_tls.as_ref().map(|tls| tls.expiry().clone());
+
+    let embedded = EmbeddedConfig {
+        genesis: chain.spec().chain.genesis_hash,
+        chain_id: chain.spec().chain_id(),
+        origin: chain.origin(),
+        access: config.rpc_access.clone(),
+        origins: config.rpc_origins.clone(),
+        receipt_delay: settings.receipt_delay,
+        history_url: settings.history_url.clone(),
+        trust: settings.trust.clone(),
+        upstreams: Arc::new(move || usable_upstreams(&follower)),
+        max_answer_bytes: config.rpc_limits.max_response_bytes,
+        max_logs: config.rpc_limits.max_logs,
+        certificate: certificate.unwrap_or_default(),
+        metrics,
+    };
+
+    Some(Box::new(move |backend, connections| {
+        let node = Arc::new(ServerBehind(backend));
+        let gateway = Embedded::start(embedded, node, connections).map_err(io::Error::other)?;
+        Ok(Box::new(GatewayInFront(gateway)))
+    }))
+}
+
+/// Returns the upstreams that answer properly, the primary first.
+fn usable_upstreams(follower: &Follower) -> Vec<OldEndpoint> {
+    let usable = Vec::from_iter(follower.roster.lock().usable());
+    usable
+        .into_iter()
+        .map(|index| follower.upstreams[index].endpoint.for_old_history())
+        .collect()
+}
