@@ -292,3 +292,25 @@ tests:
             value: 1
           - labels: '{alertname="AxolotlRegistryDown"}'
             value: 2
+  - interval: 1m
+    input_series:
+      - series: 'axolotl_gateway_warnings{instance="gateway:8545", job="axolotl-gateway"}'
+        values: '0x2 1x5 0x5'
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: AxolotlGatewayWarning
+        exp_alerts: []
+      - eval_time: 5m
+        alertname: AxolotlGatewayWarning
+        exp_alerts:
+          - exp_labels:
+              instance: 'gateway:8545'
+              job: axolotl-gateway
+              severity: warning
+            exp_annotations:
+              summary: A gateway has a warning, for example that none of its nodes is current
+              description: 'gateway:8545: GET /status and its log name the cause'
+              runbook: docs/runbooks.md#axolotlgatewaywarning
+      - eval_time: 11m
+        alertname: AxolotlGatewayWarning
+        exp_alerts: []

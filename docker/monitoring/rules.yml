@@ -304,3 +304,13 @@ groups:
           summary: Transactions are rejected because the pool is full
           description: "{{ $labels.node }} rejects {{ $value | humanize }} transactions per second"
           runbook: docs/runbooks.md#axolotlpoolfull
+      - alert: AxolotlGatewayWarning
+        expr: >-
+          axolotl_gateway_warnings > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: A gateway has a warning, for example that none of its nodes is current
+          description: "{{ $labels.instance }}: GET /status and its log name the cause"
+          runbook: docs/runbooks.md#axolotlgatewaywarning

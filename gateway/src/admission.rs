@@ -4,12 +4,13 @@ use std::{sync::Arc, time::Instant};
 
 use alloy_consensus::Transaction as _;
 use axolotl_jsonrpc::{error::RpcError, reasons::FULL};
+use axolotl_shares::ClientPath;
 
 use crate::{
     call::{Call, Kind},
     relay::Relay,
     reply::Reply,
-    shedder::{ClientAddress, Outcome, Pass},
+    shedder::{Outcome, Pass},
     ticket::SharedShedder,
 };
 
@@ -25,7 +26,7 @@ pub(crate) fn full() -> RpcError {
 pub(crate) async fn admit(
     shedder: &SharedShedder,
     relay: &Relay,
-    client: ClientAddress,
+    client: ClientPath,
     calls: Vec<&mut Call>,
 ) {
     let passed = issue_tickets(shedder, relay, client, calls);
@@ -50,7 +51,7 @@ pub(crate) async fn admit(
 fn issue_tickets<'a>(
     shedder: &SharedShedder,
     relay: &Relay,
-    client: ClientAddress,
+    client: ClientPath,
     calls: Vec<&'a mut Call>,
 ) -> Vec<(&'a mut Call, bool)> {
     let (now, mut passed) = (Instant::now(), Vec::new());

@@ -71,6 +71,8 @@ pub(crate) enum Kind {
     Filter(FilterCall),
     /// A method that needs the keys of the development accounts.
     Accounts,
+    /// `eth_syncing`.
+    Syncing,
     /// `eth_subscribe`.
     Subscribe,
     /// `eth_unsubscribe`.
@@ -190,6 +192,7 @@ impl Kind {
             Some(_) => Self::History,
         };
         Some(match routing {
+            Routing::Any if method == "eth_syncing" => Self::Syncing,
             Routing::Any => Self::Read,
             Routing::State { block } => state(block),
             Routing::Replay => Self::History,

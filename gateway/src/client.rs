@@ -1,7 +1,6 @@
 //! Single HTTP calls to nodes and the registry. Only nodes of the pinned chain count as answering.
 
 use std::{
-    net::IpAddr,
     path::Path,
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
@@ -21,6 +20,7 @@ use axolotl_service::{
     request_id::{REQUEST_ID_HEADER, RequestId},
     rpc_access::{TokenFile, TokenFileFault, read_plain_token},
 };
+use axolotl_shares::{ClientPath, FORWARDED_FOR};
 use bytes::Bytes;
 use reqwest::{
     RequestBuilder, Response, StatusCode,
@@ -187,8 +187,8 @@ enum Purpose {
     Plain,
     /// They are reads of several clients.
     MergedReads,
-    /// They are of the client at this address.
-    ForClient(IpAddr),
+    /// They are of this client.
+    ForClient(ClientPath),
 }
 
 /// The HTTP client, and the chain that it is bound to.
@@ -276,7 +276,7 @@ impl Client {
     /// As [`Self::call`], in the name of one client.
     pub(crate) fn call_for(
         &self,
-        client: IpAddr,
+        client: ClientPath,
         node: &Arc<Node>,
         body: &Bytes,
         seen: &HeadMark,
@@ -301,11 +301,16 @@ impl Client {
         if let Some(id) = id {
             request = request.header(REQUEST_ID_HEADER, id.as_str());
         }
-        let request = match purpose {
-            Purpose::Plain => request,
-            Purpose::MergedReads => request.header(MERGED_HEADER, "1"),
-            Purpose::ForClient(client) => request.header("x-forwarded-for", client.to_string()),
+        if matches!(purpose, Purpose::MergedReads) {
+            request = request.header(MERGED_HEADER, "1");
+        }
+
+        let client = match purpose {
+            Purpose::ForClient(client) => client,
+            Purpose::Plain | Purpose::MergedReads => ClientPath::default().unnamed_clients(),
         };
+        let request = request.header(FORWARDED_FOR, client.to_header());
+
         let answer = async { Reply::read(request.send().await?).await };
         let reply = tokio::select! {
             biased;

@@ -9,7 +9,6 @@
 //! of a follower that is syncing or cut off get that follower's own answers.
 
 use std::{
-    net::IpAddr,
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -22,6 +21,7 @@ use axolotl_service::{
     rpc_access::{Grant, RpcAccess},
     tls::Expiry,
 };
+use axolotl_shares::ClientPath;
 use axum::{
     http::HeaderMap,
     response::{IntoResponse, Response},
@@ -86,10 +86,8 @@ pub struct EmbeddedRequest<'a> {
     pub body: &'a Bytes,
     /// The headers of an HTTP request; `None` for a WebSocket message.
     pub headers: Option<&'a HeaderMap>,
-    /// The client's address.
-    pub client: Option<IpAddr>,
-    /// The address for which the client claims to forward.
-    pub forwarded_for: Option<IpAddr>,
+    /// The client's address, and those for which it claims to forward.
+    pub client: ClientPath,
     /// The rights of the client's token.
     pub grant: &'a Grant,
     /// The node, which takes each call for one of this client.

@@ -1,7 +1,6 @@
 //! The gateway's parts and limits, and which part answers each kind of call.
 
 use std::{
-    net::IpAddr,
     ops::Deref,
     sync::Arc,
     time::{Duration, Instant},
@@ -26,6 +25,7 @@ use axolotl_service::{
     request_id::RequestId,
     rpc_access::{Grant, RpcAccess},
 };
+use axolotl_shares::ClientPath;
 use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
 use tokio::sync::watch;
@@ -38,6 +38,7 @@ use crate::{
     client::Client,
     config::{Config, DevAccounts},
     dev::{Accounts, Signer},
+    freshness,
     history::History,
     lookups, outbox,
     pending::{PendingFeed, PoolFilter},
@@ -72,7 +73,7 @@ const MAX_SUBSCRIPTIONS_BYTES: usize = 16 << 20;
 /// Who made a call.
 #[derive(Clone)]
 pub(crate) struct Caller {
-    pub(crate) client: Option<IpAddr>,
+    pub(crate) client: ClientPath,
     /// The connection's subscriptions, where there can be any.
     pub(crate) subscriber: Option<Subscriber>,
     pub(crate) may_cache_nonces: bool,
@@ -453,7 +454,16 @@ impl Gateway {
             }
             Kind::Filter(kind) => {
                 let params = call.positional()?;
-                return Box::pin(self.filters.answer(&chain, caller.client, *kind, &params)).await;
+                return Box::pin(self.filters.answer(
+                    &chain,
+                    caller.client.address(),
+                    *kind,
+                    &params,
+                ))
+                .await;
+            }
+            Kind::Syncing => {
+                return Ok(Box::pin(freshness::answer_syncing(self, call, &seen)).await);
             }
             Kind::Subscribe => {
                 let params = call.positional()?;

@@ -16,6 +16,7 @@ use axolotl_service::{
     },
     rpc_access::{Grant, challenge},
 };
+use axolotl_shares::{ClientPath, FORWARDED_FOR};
 use axum::{
     Extension, Json, Router,
     extract::{Request, State},
@@ -30,6 +31,7 @@ use tokio::time::Instant;
 use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
 
 use crate::{
+    freshness,
     gateway::{BODY_TIMEOUT, Caller, Gateway, MAX_BODY_BYTES},
     nonce_cache,
     reply::Reply,
@@ -66,6 +68,7 @@ pub(crate) fn routes(gateway: Gateway) -> Router {
         .route("/faucet", post(faucet))
         .route("/livez", get(async || "ok"))
         .route("/readyz", get(ready))
+        .route("/currentz", get(current))
         .route("/liveness", get(async || besu_probe(true)))
         .route("/readiness", get(readiness))
         .route("/status", get(status))
@@ -78,6 +81,14 @@ async fn ready(State(gateway): State<Gateway>) -> Response {
     match gateway.relay.nodes.count() {
         0 => (StatusCode::SERVICE_UNAVAILABLE, "no node is available").into_response(),
         _ => "ok".into_response(),
+    }
+}
+
+async fn current(State(gateway): State<Gateway>) -> Response {
+    if freshness::is_current(&gateway) {
+        "ok".into_response()
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, "no node is current").into_response()
     }
 }
 
@@ -128,6 +139,12 @@ fn admit(gateway: &Gateway, headers: &HeaderMap) -> Result<Grant, (StatusCode, R
     })
 }
 
+/// Returns who sent a request, and for whom.
+fn client_of(connection: Option<&Connection>, headers: &HeaderMap) -> ClientPath {
+    let address = connection.map(Connection::address);
+    ClientPath::of_request(address, headers.get_all(FORWARDED_FOR))
+}
+
 /// Returns the head that a client has seen, by its header or cookie.
 fn seen(headers: &HeaderMap) -> Option<HeadMark> {
     let text = |name| {
@@ -170,7 +187,7 @@ async fn greet(
     let gateway = gateway.for_request(request.extensions().get());
     let socket = Socket {
         gateway,
-        client: connection.address(),
+        client: client_of(Some(&connection), request.headers()),
         grant,
         seen,
     };
@@ -216,6 +233,7 @@ async fn answer(
         Ok(grant) => grant,
         Err((status, why)) => return refuse(status, why),
     };
+    let client = client_of(connection.as_deref(), request.headers());
     let by_client = seen(request.headers());
     let newest = gateway.newest(by_client);
     let may_cache_nonces = nonce_cache::may_cache(request.headers());
@@ -225,7 +243,7 @@ async fn answer(
         Err((status, why)) => return refuse(status, why),
     };
     let caller = Caller {
-        client: connection.as_ref().map(|connection| connection.address()),
+        client,
         subscriber: None,
         may_cache_nonces,
         grant,

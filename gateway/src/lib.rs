@@ -11,6 +11,7 @@
 //! dev, source, blocks, pending              signer, and the sources of `axolotl_jsonrpc`
 //! history                                   blocks below the origin, from a node of the old chain
 //! lookups, floor                            errors in place of `null` while history is missing
+//! freshness                                 tells operators and clients when no node is current
 //! relay                                     routing and failover
 //! client, outbox, merging                   requests to one node; concurrent sends, or cheap reads, share one
 //! local                                     calls to the follower in the same process
@@ -47,6 +48,7 @@ mod dev;
 mod embedded;
 mod feed;
 mod floor;
+mod freshness;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gateway;

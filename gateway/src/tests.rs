@@ -3,6 +3,7 @@
 mod batches;
 mod feeds;
 mod floor;
+mod freshness;
 mod heads;
 mod history;
 mod hostile;
@@ -216,6 +217,8 @@ fn answer(chain: &Mutex<Chain>, headers: &HeaderMap, call: &Value) -> Response {
             "oldest_block": chain.oldest, "ready": !chain.is_alone,
         }),
         "eth_blockNumber" => json!(height),
+        // As in release 0.6, whether or not the node is cut off.
+        "eth_syncing" => json!(false),
         // The id under which the node logs the call.
         "web3_clientVersion" => {
             let id = headers.get(REQUEST_ID_HEADER);

@@ -1,7 +1,6 @@
 //! Counts transactions as in flight for as long as their calls last.
 
 use std::{
-    net::IpAddr,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -9,9 +8,10 @@ use std::{
     time::Instant,
 };
 
+use axolotl_shares::ClientPath;
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::shedder::{ClientAddress, Outcome, Shedder};
+use crate::shedder::{Outcome, Shedder};
 
 /// A handle of the gateway's [`Shedder`].
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ impl SharedShedder {
         self.0.lock()
     }
 
-    pub(crate) fn enter(&self, client: ClientAddress, tip: u128) -> Ticket {
+    pub(crate) fn enter(&self, client: ClientPath, tip: u128) -> Ticket {
         self.lock().enter(client, tip);
         Ticket {
             shedder: self.clone(),
@@ -40,15 +40,18 @@ impl SharedShedder {
 #[derive(Debug)]
 pub(crate) struct Ticket {
     shedder: SharedShedder,
-    client: ClientAddress,
+    client: ClientPath,
     is_returned: AtomicBool,
 }
 
 impl Ticket {
-    /// Returns the client's address, if a node should be asked for a place in its reserve.
-    pub(crate) fn reserve_for(&self) -> Option<IpAddr> {
-        self.client
-            .filter(|_| self.shedder.lock().may_use_reserve(self.client))
+    /// Returns the client, if a node should be asked for a place in its reserve.
+    pub(crate) fn reserve_for(&self) -> Option<ClientPath> {
+        let client = self.client.known()?;
+        self.shedder
+            .lock()
+            .claim_second_call(client)
+            .then_some(client)
     }
 
     pub(crate) fn release(&self, outcome: Outcome) {

@@ -44,6 +44,10 @@ pub(crate) enum Warning {
     )]
     NodeOfOtherChain { node: String, genesis: Hash },
     #[error(
+        "no node is ready, so answers may be out of date: the nodes are down, behind or cut off, or the chain is halted. Each node's /readyz names the cause"
+    )]
+    NoCurrentNode,
+    #[error(
         "GATEWAY_DATA_DIR cannot be written: {0}; a restart would lose the genesis hash or node list. Make the directory writable"
     )]
     PinNotSaved(io::ErrorKind),
@@ -95,9 +99,10 @@ impl Warning {
     pub(crate) fn delay(&self) -> Duration {
         match self {
             Self::History(HistoryFault::OtherChain { .. }) => Duration::ZERO,
-            Self::RegistryUnreachable { .. } | Self::NodeUnreachable { .. } | Self::History(_) => {
-                RESTART_GRACE
-            }
+            Self::RegistryUnreachable { .. }
+            | Self::NodeUnreachable { .. }
+            | Self::NoCurrentNode
+            | Self::History(_) => RESTART_GRACE,
             _ => Duration::ZERO,
         }
     }
@@ -110,6 +115,7 @@ impl Warning {
             Self::NodeUnreachable { .. } => "node_unreachable",
             Self::RegistryStale => "registry_stale",
             Self::NodeOfOtherChain { .. } => "node_of_other_chain",
+            Self::NoCurrentNode => "no_current_node",
             Self::PinNotSaved(_) => "pin_not_saved",
             Self::CertificateExpiring(_) => "certificate_expiring",
             Self::CertificateExpired(_) => "certificate_expired",

@@ -121,6 +121,7 @@ impl Watch {
             if let Some(of_history) = &of_history {
                 warnings.extend_from_slice(&of_history.borrow());
             }
+            warnings.extend(self.lacks_current_node().then_some(Warning::NoCurrentNode));
             self.report(warnings);
 
             let nodes = &self.gateway.relay.nodes;
@@ -191,6 +192,17 @@ impl Watch {
         }
         let is_news = |warning: &Warning| !matches!(warning, Warning::NodeUnreachable { node, .. } if self.down.contains(node));
         warnings.into_iter().flatten().filter(is_news).collect()
+    }
+
+    fn lacks_current_node(&self) -> bool {
+        let nodes = self.gateway.relay.nodes.all();
+
+        // The registry reports on nodes that have not come up yet. A warning about them would
+        // accompany every slow start of a chain.
+        let has_come_up = |node: &Arc<Node>| node.was_ready() || node.address().is_some();
+        let awaits_start = self.named.is_empty() && !nodes.iter().any(has_come_up);
+
+        !awaits_start && !nodes.iter().any(|node| node.is_ready())
     }
 
     /// Opens a feed for the cached list, once that is of the pinned chain: a list from before the genesis must never be late.

@@ -1,6 +1,6 @@
 //! The gateway behind a WebSocket connection.
 
-use std::{net::IpAddr, sync::Arc};
+use std::sync::Arc;
 
 use axolotl_common::head_mark::HeadMark;
 use axolotl_jsonrpc::{
@@ -15,6 +15,7 @@ use axolotl_service::{
     http_server::websocket::{CloseCode, End},
     rpc_access::Grant,
 };
+use axolotl_shares::ClientPath;
 use bytes::Bytes;
 use futures::{
     StreamExt, TryStreamExt,
@@ -24,6 +25,7 @@ use serde_json::Value;
 use tokio::sync::broadcast::Receiver;
 
 use crate::{
+    freshness,
     gateway::{Caller, Gateway},
     pending::PendingTransaction,
 };
@@ -32,7 +34,7 @@ use crate::{
 #[derive(Clone)]
 pub(crate) struct Socket {
     pub(crate) gateway: Gateway,
-    pub(crate) client: IpAddr,
+    pub(crate) client: ClientPath,
     pub(crate) grant: Grant,
     /// The head that the client has seen elsewhere.
     pub(crate) seen: Option<HeadMark>,
@@ -45,7 +47,7 @@ impl Backend for Socket {
 
     async fn answer(&self, body: Bytes, subscriber: Subscriber) -> Option<Message> {
         let caller = Caller {
-            client: Some(self.client),
+            client: self.client,
             subscriber: Some(subscriber),
             // The handshake does not tell ethers from viem.
             may_cache_nonces: true,
@@ -107,9 +109,8 @@ impl EventSource for Socket {
         }
     }
 
-    /// Only nodes that have caught up are used.
     fn sync_progress(&self) -> Option<Value> {
-        None
+        freshness::stalled_progress(&self.gateway)
     }
 }
 

@@ -2,11 +2,11 @@
 
 use std::{ops::RangeInclusive, sync::Arc};
 
-use alloy_primitives::B256;
+use alloy_primitives::{B256, U64};
 use axolotl_common::head_mark::HeadMark;
 use futures::stream::BoxStream;
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::sync::broadcast;
 
 use crate::{error::RpcError, log_query::LogQuery, notification::Notifier};
@@ -113,6 +113,15 @@ pub trait EventSource: Sync {
         out: &mut Notifier,
     ) -> Result<(), RpcError>;
 
-    /// Returns the progress of a running sync, in the form of `eth_syncing`.
+    /// Returns the [`sync_progress`], unless the source has the chain's newest blocks.
     fn sync_progress(&self) -> Option<Value>;
+}
+
+/// Returns the result of `eth_syncing` for a server that is behind or cut off, in geth's form.
+pub fn sync_progress(starting_block: u64, current_block: u64, highest_block: u64) -> Value {
+    json!({
+        "startingBlock": U64::from(starting_block),
+        "currentBlock": U64::from(current_block),
+        "highestBlock": U64::from(highest_block),
+    })
 }

@@ -6,22 +6,21 @@ pub(super) use axolotl_jsonrpc::deadline::CallDeadline;
 use axolotl_jsonrpc::subscriptions::Subscriber;
 use axolotl_ledger::TimeLimit;
 use axolotl_service::{panics, request_id::RequestId, rpc_access::Grant};
+use axolotl_shares::ClientPath;
 
 use super::{
     Answer, Rpc,
     answers::{AnswerBuffer, Reserved},
     error::RpcError,
-    fair_semaphore::{Client, FairSemaphore},
+    fair_semaphore::FairSemaphore,
     trace_memory::GrowingMemory,
 };
 
 /// Who made a call.
 #[derive(Clone, Default)]
 pub(super) struct Caller {
-    /// Address of the client.
-    pub(super) client: Client,
-    /// The address for which that client claims to forward.
-    pub(super) forwarded_for: Client,
+    /// The address of the connection, and those for which it claims to forward.
+    pub(super) client: ClientPath,
     /// The connection's subscriptions, where there can be any.
     pub(super) subscriber: Option<Subscriber>,
     /// The request, or the one with which a WebSocket began.

@@ -143,7 +143,10 @@ async fn node(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
 }
 
 async fn eth(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
-    let filter = |call| rpc.filters.answer(rpc, rpc.caller.client, call, params);
+    let filter = |call| {
+        rpc.filters
+            .answer(rpc, rpc.caller.client.address(), call, params)
+    };
     let subscriber = rpc.caller.subscriber.as_ref();
     match method {
         "eth_getBalance" => accounts::balance(rpc, params),

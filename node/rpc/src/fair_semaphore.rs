@@ -1,5 +1,6 @@
 //! Places for work that waits for a processor: each address in turn, so that a client with a thousand calls waits
-//! behind itself, and others do not wait behind it.
+//! behind itself, and others do not wait behind it. The clients that an address forwards for
+//! take turns within its turn.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -8,11 +9,9 @@ use std::{
     sync::Arc,
 };
 
+use axolotl_shares::ClientPath;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-
-/// The address of a client; `None` where the caller is no client.
-pub(super) type Client = Option<IpAddr>;
 
 /// A fixed number of places.
 #[derive(Debug)]
@@ -22,24 +21,45 @@ pub(super) struct FairSemaphore(Mutex<Waiting>);
 #[derive(Debug)]
 struct Waiting {
     free: usize,
-    calls: BTreeMap<Client, VecDeque<oneshot::Sender<FairPermit>>>,
-    /// Whose call got the last place that was passed on.
-    last: Client,
+    calls: Turns,
 }
 
-impl Waiting {
-    /// Takes the next call: the oldest one of the address after the last.
-    fn next(&mut self) -> Option<oneshot::Sender<FairPermit>> {
-        let later = self.calls.range((Excluded(self.last), Unbounded)).next();
-        let (client, _) = later.or_else(|| self.calls.iter().next())?;
-        let client = *client;
-        self.last = client;
-        let calls = self.calls.get_mut(&client)?;
-        let next = calls.pop_front();
-        if calls.is_empty() {
-            self.calls.remove(&client);
+/// The waiting calls of one address, and of the clients that it forwards for. An entry exists only
+/// while it has a call.
+#[derive(Debug, Default)]
+struct Turns {
+    own: VecDeque<oneshot::Sender<FairPermit>>,
+    clients: BTreeMap<IpAddr, Turns>,
+    /// The client that had the last turn; `None` if the address itself had it.
+    last: Option<IpAddr>,
+}
+
+impl Turns {
+    fn push(&mut self, hops: &[IpAddr], call: oneshot::Sender<FairPermit>) {
+        match hops.split_first() {
+            Some((client, farther)) => self.clients.entry(*client).or_default().push(farther, call),
+            None => self.own.push_back(call),
         }
-        next
+    }
+
+    /// Takes the next call: that of the client after the last, and an own one after each round.
+    fn next(&mut self) -> Option<oneshot::Sender<FairPermit>> {
+        let after_last = self.last.map_or(Unbounded, Excluded);
+        let later = self.clients.range((after_last, Unbounded)).next();
+        if later.is_none() && !self.own.is_empty() {
+            self.last = None;
+            return self.own.pop_front();
+        }
+
+        let (&client, _) = later.or_else(|| self.clients.first_key_value())?;
+        self.last = Some(client);
+
+        let turns = self.clients.get_mut(&client)?;
+        let call = turns.next();
+        if turns.own.is_empty() && turns.clients.is_empty() {
+            self.clients.remove(&client);
+        }
+        call
     }
 }
 
@@ -48,22 +68,21 @@ impl FairSemaphore {
     pub(super) fn new(free: usize) -> Arc<Self> {
         Arc::new(Self(Mutex::new(Waiting {
             free,
-            calls: BTreeMap::new(),
-            last: None,
+            calls: Turns::default(),
         })))
     }
 
     /// Waits for a place.
-    pub(super) async fn take(self: &Arc<Self>, client: Client) -> FairPermit {
+    pub(super) async fn take(self: &Arc<Self>, client: ClientPath) -> FairPermit {
         let given = {
             let mut waiting = self.0.lock();
             if waiting.free > 0 {
                 waiting.free -= 1;
-                waiting.last = client;
+                waiting.calls.last = client.address();
                 return FairPermit(Some(Arc::clone(self)));
             }
             let (sender, given) = oneshot::channel();
-            waiting.calls.entry(client).or_default().push_back(sender);
+            waiting.calls.push(client.hops(), sender);
             given
         };
         given
@@ -86,7 +105,7 @@ impl FairSemaphore {
         loop {
             let next = {
                 let mut waiting = self.0.lock();
-                let next = waiting.next();
+                let next = waiting.calls.next();
                 waiting.free += usize::from(next.is_none());
                 next
             };
@@ -125,7 +144,13 @@ mod tests {
 
     /// A call that asked for a place.
     fn call(places: &Arc<FairSemaphore>, number: u8) -> (Call, Option<FairPermit>) {
-        let (places, client) = (Arc::clone(places), Some([10, 0, 0, number].into()));
+        call_through(places, &[number])
+    }
+
+    fn call_through(places: &Arc<FairSemaphore>, hops: &[u8]) -> (Call, Option<FairPermit>) {
+        let places = Arc::clone(places);
+        let address = |number: &u8| IpAddr::from([10, 0, 0, *number]);
+        let client: ClientPath = hops.iter().map(address).collect();
         let mut call: Call = Box::pin(async move { places.take(client).await });
         let place = place(&mut call);
         (call, place)
@@ -138,14 +163,14 @@ mod tests {
         }
     }
 
-    #[test]
-    fn each_address_has_its_turn() {
+    /// Queues calls behind one of address 1, and returns the last hop of each in the order served.
+    fn order_of(paths: &[&[u8]]) -> Vec<u8> {
         let places = FairSemaphore::new(1);
         let (_, mut held) = call(&places, 1);
         assert!(held.is_some());
-        let mut calls: Vec<(u8, Call)> = [1, 1, 1, 2, 3, 2]
-            .map(|number| (number, call(&places, number).0))
-            .into();
+        let queue = |hops: &&[u8]| (hops[hops.len() - 1], call_through(&places, hops).0);
+        let mut calls: Vec<(u8, Call)> = paths.iter().map(queue).collect();
+
         let mut order = Vec::new();
         while !calls.is_empty() {
             drop(held.take());
@@ -155,7 +180,19 @@ mod tests {
             held = Some(place);
             order.push(calls.remove(at).0);
         }
+        order
+    }
+
+    #[test]
+    fn each_address_has_its_turn() {
+        let order = order_of(&[&[1], &[1], &[1], &[2], &[3], &[2]]);
         assert_eq!(order, [2, 3, 1, 2, 1, 1]);
+    }
+
+    #[test]
+    fn forwarded_clients_take_turns_within_the_turn_of_their_sender() {
+        let order = order_of(&[&[1], &[1, 7], &[1, 7], &[1, 8], &[2], &[2], &[2], &[2]]);
+        assert_eq!(order, [2, 7, 2, 8, 2, 1, 2, 7]);
     }
 
     #[test]

@@ -6,7 +6,6 @@ mod pending;
 
 use std::{
     collections::{HashSet, VecDeque},
-    net::IpAddr,
     sync::Arc,
 };
 
@@ -14,6 +13,7 @@ use alloy_primitives::{Address, B256, Bytes, U64, keccak256};
 use alloy_rpc_types_eth::Transaction;
 use axolotl_jsonrpc::methods::{Routing, routing};
 use axolotl_ledger::Tx;
+use axolotl_shares::ClientPath;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -39,9 +39,8 @@ pub struct Forwarded<'a> {
     pub method: &'a str,
     /// The parameters of each call.
     pub params: Vec<Value>,
-    /// The addresses behind this follower, the nearest last: the one for which the client claims to
-    /// forward, if any, and the client's own. Each subdivides the share of the next one upstream.
-    pub clients: Vec<IpAddr>,
+    /// The client, who has a part of this follower's share of the upstream's pool.
+    pub client: Option<ClientPath>,
     /// Largest response, at most [`MAX_FORWARDED_BYTES`].
     pub max_bytes: usize,
 }
@@ -66,7 +65,7 @@ async fn ask<T: DeserializeOwned>(
     let calls = Forwarded {
         method,
         params: vec![params],
-        clients: Vec::new(),
+        client: None,
         max_bytes,
     };
     let result = upstream
@@ -127,11 +126,10 @@ impl Forwarder {
         rpc: &RpcCall,
         raws: Vec<Bytes>,
     ) -> Result<Vec<Result<B256, RpcError>>, RpcError> {
-        let clients = [rpc.caller.forwarded_for, rpc.caller.client];
         let calls = Forwarded {
             method: SEND,
             params: raws.iter().map(|raw| json!([raw])).collect(),
-            clients: clients.into_iter().flatten().collect(),
+            client: rpc.caller.client.known(),
             max_bytes: SMALL_BYTES * (raws.len() + 1),
         };
         let verdicts = self.upstream.forward(calls).await?;

@@ -8,13 +8,11 @@
 //! The server still owns the port, and admits clients. A [`Backend`] has no address, so nobody but
 //! the front can reach the calls that skip the check of methods.
 
-use std::{
-    net::IpAddr,
-    sync::{Arc, Weak},
-};
+use std::sync::{Arc, Weak};
 
 use axolotl_common::head_mark::HeadMark;
 use axolotl_service::{http_server::Connections, rpc_access::Grant};
+use axolotl_shares::ClientPath;
 use axum::{
     body::Bytes,
     http::{HeaderMap, StatusCode},
@@ -42,10 +40,8 @@ pub struct FrontRequest<'a> {
     pub body: &'a Bytes,
     /// The headers of an HTTP request; `None` for a WebSocket message.
     pub headers: Option<&'a HeaderMap>,
-    /// The client's address.
-    pub client: Option<IpAddr>,
-    /// The address for which the client claims to forward.
-    pub forwarded_for: Option<IpAddr>,
+    /// The client's address, and those for which it claims to forward.
+    pub client: ClientPath,
     /// The rights of the client's token.
     pub grant: &'a Grant,
     /// Takes the front's calls as this client's: they wait in its queues, and name it upstream.
@@ -109,7 +105,6 @@ pub(super) fn offer(
         body,
         headers,
         client: caller.client,
-        forwarded_for: caller.forwarded_for,
         grant: &caller.grant,
         backend: Backend::new(rpc, caller),
     })

@@ -3,10 +3,11 @@
 
 use std::{mem, sync::Arc, thread, time::Duration};
 
+use axolotl_shares::ClientPath;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::fair_semaphore::{Client, FairPermit, FairSemaphore};
+use crate::fair_semaphore::{FairPermit, FairSemaphore};
 
 /// Jobs that wait for a thread or are being done; further ones wait for a place, each address in turn. A job is delayed by at
 /// most so many others: some milliseconds.
@@ -50,7 +51,7 @@ impl<J: Send + 'static, R: Send + 'static> Groups<J, R> {
     /// When the runtime shuts down before the jobs are done.
     pub(super) async fn run(
         self: &Arc<Self>,
-        client: Client,
+        client: ClientPath,
         jobs: Vec<J>,
     ) -> Result<Vec<R>, oneshot::error::RecvError> {
         let (mut results, mut jobs) = (Vec::with_capacity(jobs.len()), jobs.into_iter());
@@ -145,7 +146,9 @@ mod tests {
         let mut call = |number, gate| {
             let groups = Arc::clone(&groups);
             calls.spawn(async move {
-                let results = groups.run(None, vec![(number, gate)]).await;
+                let results = groups
+                    .run(ClientPath::default(), vec![(number, gate)])
+                    .await;
                 (number, results.unwrap()[0])
             });
         };
@@ -181,7 +184,10 @@ mod tests {
     async fn the_jobs_of_one_caller_form_bounded_groups_in_their_order() {
         let count = MAX_JOBS + 3;
         let jobs = (0..count).map(|number| (number, None)).collect();
-        let results = Groups::new(4, work).run(None, jobs).await.unwrap();
+        let results = Groups::new(4, work)
+            .run(ClientPath::default(), jobs)
+            .await
+            .unwrap();
         let size = |number| if number < MAX_JOBS { MAX_JOBS } else { 3 };
         let expected: Vec<_> = (0..count).map(|number| (number, size(number))).collect();
         assert_eq!(results, expected);
@@ -195,7 +201,9 @@ mod tests {
             let groups = Arc::clone(&groups);
             clients.spawn(async move {
                 for number in 0..300 {
-                    let results = groups.run(None, vec![(number, None)]).await;
+                    let results = groups
+                        .run(ClientPath::default(), vec![(number, None)])
+                        .await;
                     assert_eq!(results.unwrap()[0].0, number);
                 }
             });

@@ -3,7 +3,6 @@
 use std::{
     borrow::Cow,
     io,
-    net::IpAddr,
     pin::Pin,
     sync::Arc,
     time::{Duration, SystemTime},
@@ -23,6 +22,7 @@ use axolotl_service::{
     rpc_access::{Grant, challenge},
     tls::ServerTls,
 };
+use axolotl_shares::{ClientPath, FORWARDED_FOR};
 use axum::{
     Extension, Router,
     extract::{Request, State},
@@ -183,10 +183,10 @@ fn admit(rpc: &Rpc, headers: &HeaderMap) -> Result<Grant, Box<Response>> {
     Err(Box::new(refusal))
 }
 
-/// Returns the address that the nearest proxy or gateway names as its client.
-fn forwarded_for(headers: &HeaderMap) -> Option<IpAddr> {
-    let last = headers.get_all("x-forwarded-for").iter().next_back()?;
-    last.to_str().ok()?.rsplit(',').next()?.trim().parse().ok()
+/// Returns who sent a request, and for whom.
+fn client_of(connection: Option<&Connection>, headers: &HeaderMap) -> ClientPath {
+    let address = connection.map(Connection::address);
+    ClientPath::of_request(address, headers.get_all(FORWARDED_FOR))
 }
 
 /// Answers one GET: with a WebSocket, or with a text for people.
@@ -210,8 +210,7 @@ async fn greet(
         );
     };
     let caller = Caller {
-        client: Some(connection.address()),
-        forwarded_for: forwarded_for(request.headers()),
+        client: client_of(Some(&connection), request.headers()),
         subscriber: None,
         grant,
         request: request.extensions().get().cloned(),
@@ -243,7 +242,7 @@ async fn handle(
         Err(refusal) => return *refusal,
     };
     let is_minimal = prefers_minimal(request.headers());
-    let forwarded_for = forwarded_for(request.headers());
+    let client = client_of(connection.as_deref(), request.headers());
     let is_feed = is_minimal && status_feed::is_accepted(request.headers());
     let asked = request.extensions().get::<RequestId>().cloned();
     let is_merged = request.headers().contains_key(MERGED_HEADER);
@@ -256,13 +255,11 @@ async fn handle(
     if is_feed && let Some(feed) = status_feed::answer(&rpc, &grant, &body) {
         return feed;
     }
-    let client = connection.as_ref().map(|connection| connection.address());
     let caller = Caller {
         request: asked,
         is_minimal,
         is_front: false,
         client,
-        forwarded_for,
         subscriber: None,
         grant,
     };

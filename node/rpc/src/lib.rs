@@ -193,6 +193,11 @@ pub trait NodeHandle: Send + Sync {
     fn announce(&self, tx: Tx);
     /// The node's own view of itself.
     fn status(&self) -> NodeSelfStatus;
+    /// Returns whether the node has the newest blocks, and would learn of further ones.
+    fn is_current(&self) -> bool {
+        !self.status().syncing
+    }
+
     /// Highest head that a peer reported; for `eth_syncing`.
     fn highest_known(&self) -> Height;
     /// Whether blocks that the node is to hold are still missing below its oldest one: it joined by the state of a peer.

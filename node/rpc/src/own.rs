@@ -7,12 +7,13 @@ use axolotl_common::{
     Approval, Epoch, Hash, Member, QuorumRule, authority::MAX_OFFLINE_KEYS,
     registry_api::NodeSelfStatus,
 };
+use axolotl_jsonrpc::source;
 use axolotl_ledger::block::miner_of;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{
-    Answer, RpcError,
+    Answer, Rpc, RpcError,
     call::RpcCall,
     params::{BlockParam, Data, Params},
 };
@@ -44,16 +45,20 @@ pub(super) fn coinbase(rpc: &RpcCall) -> Answer {
 
 /// `eth_syncing`: `false`, or the progress of the sync.
 pub(super) fn syncing(rpc: &RpcCall) -> Answer {
-    if !rpc.context.node.status().syncing {
-        return rpc.json(&false);
+    rpc.json(&sync_progress(rpc).unwrap_or(Value::Bool(false)))
+}
+
+/// Returns the progress of a node that is behind. One that is cut off counts too, or its clients
+/// would take old balances for current ones.
+pub(super) fn sync_progress(rpc: &Rpc) -> Option<Value> {
+    let node = &rpc.context.node;
+    if node.is_current() {
+        return None;
     }
+
     let current = rpc.head_height();
-    let highest = rpc.context.node.highest_known().0.max(current);
-    rpc.json(&json!({
-        "startingBlock": U64::from(rpc.origin_height()),
-        "currentBlock": U64::from(current),
-        "highestBlock": U64::from(highest),
-    }))
+    let highest = node.highest_known().0.max(current);
+    Some(source::sync_progress(rpc.origin_height(), current, highest))
 }
 
 /// `axolotl_status`: the node's own view of itself, as on its HTTP port.

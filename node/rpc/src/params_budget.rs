@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use axolotl_shares::ClientPath;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::{
     error::RpcError,
-    fair_semaphore::{Client, FairSemaphore},
+    fair_semaphore::FairSemaphore,
     params::{MAX_DECODED_BYTES, Params},
 };
 
@@ -37,7 +38,7 @@ impl ParamsBudget {
     /// As [`Params::decoded_bytes`].
     pub(crate) async fn reserve(
         &self,
-        client: Client,
+        client: ClientPath,
         params: &Params<'_>,
     ) -> Result<Option<SemaphorePermit<'_>>, RpcError> {
         let bytes = params.decoded_bytes()?;

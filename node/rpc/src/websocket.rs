@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Instant};
 
-use alloy_primitives::U64;
 use axolotl_common::head_mark::HeadMark;
 use axolotl_jsonrpc::{
     log_query::LogQuery,
@@ -25,7 +24,7 @@ use futures::{
     StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::sync::broadcast::Receiver;
 
 use crate::{
@@ -36,6 +35,7 @@ use crate::{
     eth::blocks::need_receipts,
     front, heads,
     http::process,
+    own,
 };
 
 /// One client's connection.
@@ -145,13 +145,6 @@ impl EventSource for Socket {
     }
 
     fn sync_progress(&self) -> Option<Value> {
-        let (node, current) = (&self.rpc.context.node, self.rpc.head_height());
-        node.status().syncing.then(|| {
-            json!({
-                "startingBlock": U64::from(self.rpc.origin_height()),
-                "currentBlock": U64::from(current),
-                "highestBlock": U64::from(node.highest_known().0.max(current)),
-            })
-        })
+        own::sync_progress(&self.rpc)
     }
 }

@@ -28,6 +28,10 @@ impl NodeHandle for RpcNode {
         self.node.status()
     }
 
+    fn is_current(&self) -> bool {
+        self.node.readiness().has_caught_up()
+    }
+
     fn highest_known(&self) -> Height {
         self.node.highest_known()
     }

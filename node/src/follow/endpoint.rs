@@ -1,6 +1,6 @@
 //! HTTP requests to one upstream. Each is bounded in time and size.
 
-use std::{fmt, net::IpAddr, time::Duration};
+use std::{fmt, time::Duration};
 
 use alloy_primitives::keccak256;
 use axolotl_common::{Hash, PublicKey};
@@ -13,6 +13,7 @@ use axolotl_service::{
     rpc_access::TokenFile,
     url_secrets::{self, Secrets},
 };
+use axolotl_shares::{ClientPath, FORWARDED_FOR};
 use borsh::BorshDeserialize;
 use reqwest::{
     StatusCode,
@@ -174,16 +175,15 @@ impl Endpoint {
     pub(super) async fn post(
         &self,
         calls: &Value,
-        clients: &[IpAddr],
+        client: Option<ClientPath>,
         bounds: Bounds,
     ) -> Result<Vec<u8>, Trouble> {
         let mut request = self.http.post(&self.url).json(calls).timeout(bounds.time);
         if let Some(authorization) = self.authorization() {
             request = request.header(AUTHORIZATION, authorization);
         }
-        if !clients.is_empty() {
-            let addresses = Vec::from_iter(clients.iter().map(IpAddr::to_string));
-            request = request.header("x-forwarded-for", addresses.join(", "));
+        if let Some(client) = client {
+            request = request.header(FORWARDED_FOR, client.to_header());
         }
         let unreachable = |error| Trouble::Unreachable {
             why: self.secrets.hide(&http_client::root_cause(&error)),
@@ -251,7 +251,7 @@ impl Endpoint {
             &json!([protocol::encode(request), self.follower]),
         );
         let bytes = MAX_SYNC_BYTES;
-        let body = self.post(&call, &[], Bounds { time, bytes }).await?;
+        let body = self.post(&call, None, Bounds { time, bytes }).await?;
         let response = serde_json::from_slice(&body).map_err(|_| Trouble::Malformed)?;
         let result = self.outcome(response).map_err(Trouble::Refused)?;
         let text: String = serde_json::from_str(result.get()).map_err(|_| Trouble::Malformed)?;

@@ -91,7 +91,7 @@ async fn ask(
     let body = upstream
         .post(
             if is_single { &batch[0] } else { &batch },
-            &calls.clients,
+            calls.client,
             bounds,
         )
         .await?;

@@ -25,7 +25,6 @@ impl Front for GatewayInFront {
             body: request.body,
             headers: request.headers,
             client: request.client,
-            forwarded_for: request.forwarded_for,
             grant: request.grant,
             node: Arc::new(ServerBehind(request.backend)),
         })

@@ -44,6 +44,7 @@ use std::{
 use alloy_primitives::{Address, B256, keccak256};
 use axolotl_common::{ChainParams, Fork};
 use axolotl_ledger::{ChainSpec, Rules, Transaction, TransactionError, Tx, transaction::FeeCaps};
+use axolotl_shares::ClientPath;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, broadcast};
 
@@ -55,7 +56,6 @@ pub use interrupted::{Interrupted, Standing};
 pub use journal::{JournalFailure, JournalOptions, Recovered};
 pub use limits::{SenderState, TxOrigin, TxPoolError, TxPoolLimits};
 pub use pool::Pool;
-pub use reserve::Client;
 pub use waiting::{WaitReason, WaitingPage};
 
 use decoded::Decoded;
@@ -133,7 +133,7 @@ impl TxPool {
     ///
     /// # Errors
     /// [`TxPoolError::Full`].
-    pub fn check_room(&self, raw: &[u8], client: Option<Client>) -> Result<(), TxPoolError> {
+    pub fn check_room(&self, raw: &[u8], client: Option<ClientPath>) -> Result<(), TxPoolError> {
         let pool = self.pool.lock();
         if pool.room().is_open() || client.is_some_and(|client| pool.has_reserve_for(client, false))
         {

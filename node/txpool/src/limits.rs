@@ -3,8 +3,9 @@
 use alloy_primitives::U256;
 use axolotl_common::limits::DEFAULT_GAS_LIMIT;
 use axolotl_ledger::{Role, Transaction, TransactionError};
+use axolotl_shares::ClientPath;
 
-use super::{journal::JournalFailure, reserve::Client};
+use super::journal::JournalFailure;
 
 /// Bounds of the pool. Each names what happens beyond it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +70,7 @@ pub enum TxOrigin {
     /// A client of this node whose address is unknown.
     Local,
     /// A client of this node, which may use the reserve of its address.
-    Client(Client),
+    Client(ClientPath),
     /// Another node.
     Peer,
     /// This node's journal: it was in the pool before. Followers of the pool are not notified again, and

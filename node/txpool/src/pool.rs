@@ -22,6 +22,7 @@ use std::{
 
 use alloy_primitives::{Address, B256, U256};
 use axolotl_ledger::Tx;
+use axolotl_shares::ClientPath;
 
 use super::{
     backlog::Backlog,
@@ -32,7 +33,7 @@ use super::{
     limits::{SenderState, TxOrigin, TxPoolError, TxPoolLimits},
     queue::{HeadKey, Pooled, Queue, TailKey, replaces, size_of},
     recent::RecentHashes,
-    reserve::{Client, Reserve},
+    reserve::Reserve,
     throughput::Throughput,
     waiting::{self, WaitingPage},
 };
@@ -348,7 +349,7 @@ impl Pool {
         tx: &Tx,
         origin: TxOrigin,
         state: SenderState,
-    ) -> Result<Option<Client>, TxPoolError> {
+    ) -> Result<Option<ClientPath>, TxPoolError> {
         let empty = Queue {
             ready: state.nonce,
             ..Queue::default()

@@ -2,10 +2,14 @@
 //!
 //! Where gas is free, accounts cost nothing and nobody can outbid anybody, so one client could hold all of the room. An address
 //! gets a place here while it holds less than a part of the free ones. So however many flood, some places stay free.
+//!
+//! A connection may be a gateway, so each client that it names counts as an address of its own.
+//! Addresses that such a client names in turn, as a follower does, only divide its share.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::collections::BTreeMap;
 
 use alloy_primitives::B256;
+use axolotl_shares::{ClientPath, Tally};
 
 /// A client holds less than one part in this many of the free places: by default up to 410 of 2,048.
 const CLIENT_PARTS: usize = 4;
@@ -13,57 +17,63 @@ const CLIENT_PARTS: usize = 4;
 const PROXY_FACTOR: usize = 3;
 /// Places up to which a client may send nonces out of order. More would let a flood park its gaps here.
 const UNORDERED_PLACES: usize = 32;
-
-/// Who sent a transaction to this node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Client {
-    /// Address of the connection.
-    pub address: IpAddr,
-    /// The address for which that one claims to forward.
-    pub forwarded_for: Option<IpAddr>,
-}
+/// The hops that have a share of their own: a connection, and the client that it names.
+const HOLDER_HOPS: usize = 2;
 
 /// The transactions that have a reserved place, by client.
 #[derive(Debug, Default)]
 pub(crate) struct Reserve {
-    held: BTreeMap<Client, Vec<B256>>,
+    held: BTreeMap<ClientPath, Vec<B256>>,
+    tally: Tally,
     taken: usize,
 }
 
 impl Reserve {
     /// Returns whether a client may take another one of `places`.
-    pub(crate) fn has_place(&self, places: usize, client: Client, is_behind_gap: bool) -> bool {
+    pub(crate) fn has_place(&self, places: usize, client: ClientPath, is_behind_gap: bool) -> bool {
         let free = places.saturating_sub(self.taken);
-        let own = self.held.get(&client).map_or(0, Vec::len);
-        own * CLIENT_PARTS < free
-            && (!is_behind_gap || own < UNORDERED_PLACES)
-            && self.held_through(client.address) < PROXY_FACTOR * free
+        if self.tally.held_through(client.prefix(1)) >= PROXY_FACTOR * free {
+            return false;
+        }
+
+        let client = below_connection(client);
+        let holder = client.prefix(HOLDER_HOPS);
+        let held = self.tally.held_through(holder);
+        if is_behind_gap && held >= UNORDERED_PLACES {
+            return false;
+        }
+
+        // The share is reached when `CLIENT_PARTS` times as many places remain free.
+        let share = (free + held).div_ceil(CLIENT_PARTS + 1);
+        self.tally.room_for(client, holder, share) > 0
     }
 
-    fn held_through(&self, address: IpAddr) -> usize {
-        let first = Client {
-            address,
-            forwarded_for: None,
-        };
-        let clients = self.held.range(first..);
-        clients
-            .take_while(|(client, _)| client.address == address)
-            .map(|(_, hashes)| hashes.len())
-            .sum()
-    }
-
-    pub(crate) fn take(&mut self, client: Client, hash: B256) {
+    pub(crate) fn take(&mut self, client: ClientPath, hash: B256) {
+        let client = below_connection(client);
         self.held.entry(client).or_default().push(hash);
+        self.tally.add(client, 1);
         self.taken += 1;
     }
 
     /// Frees the places of transactions that have left the pool.
     pub(crate) fn retain(&mut self, is_pooled: impl Fn(&B256) -> bool) {
-        self.held.retain(|_, hashes| {
+        self.held.retain(|client, hashes| {
+            let before = hashes.len();
             hashes.retain(&is_pooled);
+            self.tally.remove(*client, before - hashes.len());
             !hashes.is_empty()
         });
         self.taken = self.held.values().map(Vec::len).sum();
+    }
+}
+
+/// Counts a connection that names nobody as one of its own clients. It may be a gateway of release
+/// 0.6, whose shared requests must leave places for the clients that it names.
+fn below_connection(client: ClientPath) -> ClientPath {
+    if client.hops().len() < HOLDER_HOPS {
+        client.unnamed_clients()
+    } else {
+        client
     }
 }
 

@@ -142,7 +142,7 @@ const NODE_MODULES: [(&str, &[&str]); 23] = [
 
 /// Packages, each with those of our own that it may depend on. Between packages Cargo sees to the direction; this
 /// holds which one was meant.
-const PACKAGES: [(&str, &[&str]); 39] = [
+const PACKAGES: [(&str, &[&str]); 40] = [
     ("common", &[]),
     ("common/files", &["userfile"]),
     ("common/jsonrpc", &["common", "service"]),
@@ -151,10 +151,13 @@ const PACKAGES: [(&str, &[&str]); 39] = [
     ("common/mutants", &[]),
     ("common/service", &["metrics", "userfile"]),
     ("common/settings", &["userfile"]),
+    ("common/shares", &[]),
     ("common/userfile", &[]),
     (
         "gateway",
-        &["common", "jsonrpc", "metrics", "service", "settings"],
+        &[
+            "common", "jsonrpc", "metrics", "service", "settings", "shares",
+        ],
     ),
     ("model", &["common", "registry-core"]),
     ("node/consensus", &["common"]),
@@ -169,13 +172,13 @@ const PACKAGES: [(&str, &[&str]); 39] = [
         "node/chain",
         &["common", "files", "ledger", "metrics", "storage"],
     ),
-    ("node/txpool", &["common", "ledger", "metrics"]),
+    ("node/txpool", &["common", "ledger", "metrics", "shares"]),
     ("node/network", &["common", "metrics"]),
     ("node/network/timer", &[]),
     (
         "node/rpc",
         &[
-            "chain", "common", "jsonrpc", "ledger", "metrics", "service", "txpool",
+            "chain", "common", "jsonrpc", "ledger", "metrics", "service", "shares", "txpool",
         ],
     ),
     (
@@ -207,6 +210,7 @@ const PACKAGES: [(&str, &[&str]); 39] = [
             "rpc",
             "service",
             "settings",
+            "shares",
             "storage",
             "txpool",
         ],

@@ -22,6 +22,8 @@ use crate::{
 
 /// Pause before a block that could not be read is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// Interval of the check for `syncing`. A server that is cut off gets no block that would cause one.
+const SYNC_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Consecutive refusals after which the connection is closed: a busy node has 5 s.
 const MAX_REFUSALS: u32 = 20;
 /// Notifications of transactions before answers get their turn.
@@ -50,6 +52,7 @@ pub(super) struct Publisher<'a, S: EventSource> {
     due: Option<Instant>,
     refusals: u32,
     was_syncing: bool,
+    sync_checked_at: Instant,
 }
 
 fn is_of_pool(subscription: &Subscription) -> bool {
@@ -88,6 +91,7 @@ impl<'a, S: EventSource> Publisher<'a, S> {
             due: None,
             refusals: 0,
             was_syncing: false,
+            sync_checked_at: Instant::now(),
         }
     }
 
@@ -120,6 +124,9 @@ impl<'a, S: EventSource> Publisher<'a, S> {
 
     /// Waits for something to publish. Cancel-safe.
     pub(super) async fn wait(&mut self) -> Wakeup<S::Transaction> {
+        let reports_sync = self.subscriptions.iter().any(is_of_sync);
+        let next_sync_check = self.sync_checked_at + SYNC_CHECK_INTERVAL;
+
         let blocks = async {
             let Some(due) = self.due else {
                 return self.heads.as_mut()?.next().await;
@@ -131,6 +138,7 @@ impl<'a, S: EventSource> Publisher<'a, S> {
         tokio::select! {
             Some(()) = blocks => Wakeup::Blocks,
             Some(next) = transaction => Wakeup::Transaction(next),
+            () = sleep_until(next_sync_check), if reports_sync => Wakeup::Blocks,
             else => std::future::pending().await,
         }
     }
@@ -208,6 +216,7 @@ impl<'a, S: EventSource> Publisher<'a, S> {
         if !self.subscriptions.iter().any(is_of_sync) {
             return Ok(());
         }
+        self.sync_checked_at = Instant::now();
         let progress = self.source.sync_progress();
         if std::mem::replace(&mut self.was_syncing, progress.is_some()) == progress.is_some() {
             return Ok(());

@@ -7,7 +7,7 @@ use axolotl_common::limits::BURST_TRANSACTIONS;
 use axolotl_jsonrpc::reasons::JOURNAL;
 use axolotl_ledger::{Account, FlatState, Role, TransactionError};
 use axolotl_metrics::spans::Stage;
-use axolotl_txpool::{Client, JournalFailure, SenderState, TxOrigin, TxPoolError};
+use axolotl_txpool::{JournalFailure, SenderState, TxOrigin, TxPoolError};
 use serde_json::value::RawValue;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -91,7 +91,10 @@ pub(crate) async fn accept_all(
     let mut deadline: Option<Instant> = None;
     for raw in raws {
         // Before a thread is woken for it, and before its signature is checked.
-        let room = rpc.context.txpool.check_room(&raw, client_of(rpc));
+        let room = rpc
+            .context
+            .txpool
+            .check_room(&raw, rpc.caller.client.known());
         if room.is_ok() {
             let (call, span) = (rpc.clone(), tracing::Span::current());
             // None after the first miss, or a later nonce could outlast an earlier one.
@@ -113,12 +116,7 @@ pub(crate) async fn accept_all(
         rooms.push(room);
     }
     let admitted = if group.iter().all(|one| one.raw.len() <= GROUPED_BYTES_MAX) {
-        // Forwarded transactions share one turn, so that they wait neither behind their gateway's flood nor win more turns.
-        let turn = rpc
-            .caller
-            .client
-            .filter(|_| rpc.caller.forwarded_for.is_none());
-        let admitted = rpc.admissions.run(turn, group).await;
+        let admitted = rpc.admissions.run(rpc.caller.client, group).await;
         admitted.map_err(RpcError::internal)?
     } else {
         rpc.read(|_| Ok(admit(group))).await?
@@ -145,7 +143,10 @@ pub(crate) fn admit(group: Vec<Submission>) -> Vec<Result<B256, RpcError>> {
             .is_some_and(|deadline| deadline <= Instant::now())
         {
             true => call.context.txpool.check_priority(raw),
-            false => call.context.txpool.check_room(raw, client_of(call)),
+            false => call
+                .context
+                .txpool
+                .check_room(raw, call.caller.client.known()),
         };
         room.map_err(|error| declined(&error))?;
         call.call_deadline.check()?;
@@ -191,7 +192,11 @@ fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
         }
     }
     let sender = sender_state(rpc, &*state, tx.sender(), account)?;
-    let origin = client_of(rpc).map_or(TxOrigin::Local, TxOrigin::Client);
+    let origin = rpc
+        .caller
+        .client
+        .known()
+        .map_or(TxOrigin::Local, TxOrigin::Client);
     match txpool.add(Arc::clone(&tx), origin, sender) {
         Ok(added) => {
             // The transaction is accepted; if this fails, the next block does the same.
@@ -210,13 +215,6 @@ fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
         Err(TxPoolError::Invalid(error)) => Err(refused(error)),
         Err(error) => Err(declined(&error)),
     }
-}
-
-fn client_of(rpc: &RpcCall) -> Option<Client> {
-    Some(Client {
-        address: rpc.caller.client?,
-        forwarded_for: rpc.caller.forwarded_for,
-    })
 }
 
 fn sender_state(

@@ -9,7 +9,7 @@ fn large_parameters_wait_for_memory_and_usual_ones_do_not() {
     let reserve = |objects: usize| {
         let raw = RawValue::from_string(format!("[[{}0]]", "{},".repeat(objects))).unwrap();
         budget
-            .reserve(None, &Params::parse(Some(&raw)).unwrap())
+            .reserve(Default::default(), &Params::parse(Some(&raw)).unwrap())
             .now_or_never()
     };
     let held = [19_000, 19_000].map(|objects| reserve(objects).unwrap().unwrap());

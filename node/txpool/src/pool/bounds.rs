@@ -5,13 +5,13 @@ use std::{cmp::Reverse, time::Duration};
 use alloy_primitives::Address;
 use axolotl_common::limits::BURST_TRANSACTIONS;
 use axolotl_ledger::Tx;
+use axolotl_shares::ClientPath;
 
 use super::Pool;
 use crate::{
     dropped::DropReason,
     limits::{SenderState, TxOrigin, TxPoolError},
     queue::{Pooled, Rank, TailKey, price},
-    reserve::Client,
     room::Room,
 };
 
@@ -68,7 +68,7 @@ impl Pool {
     }
 
     /// Returns whether the reserve, which is half as large as the room, has a place for a client.
-    pub(crate) fn has_reserve_for(&self, client: Client, is_behind_gap: bool) -> bool {
+    pub(crate) fn has_reserve_for(&self, client: ClientPath, is_behind_gap: bool) -> bool {
         self.reserve
             .has_place(self.places / 2, client, is_behind_gap)
     }
@@ -77,10 +77,10 @@ impl Pool {
     pub(super) fn place_for(
         &self,
         tx: &Tx,
-        client: Option<Client>,
+        client: Option<ClientPath>,
         count: usize,
         is_behind_gap: bool,
-    ) -> Result<Option<Client>, TxPoolError> {
+    ) -> Result<Option<ClientPath>, TxPoolError> {
         if self.heavy_senders.is_at_bound(&tx.sender(), count) {
             return Err(TxPoolError::Full);
         }
@@ -88,7 +88,7 @@ impl Pool {
         let Err(full) = room.check(tx.fee_caps(), count, is_behind_gap) else {
             return Ok(None);
         };
-        let fits = |client: &Client| {
+        let fits = |client: &ClientPath| {
             room.may_use_reserve(count) && self.has_reserve_for(*client, is_behind_gap)
         };
         client.filter(fits).map(Some).ok_or(full)

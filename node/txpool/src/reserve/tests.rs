@@ -1,19 +1,22 @@
-use std::net::Ipv4Addr;
+use std::{
+    iter,
+    net::{IpAddr, Ipv4Addr},
+};
 
 use super::*;
 
 const PLACES: usize = 2_048;
 
-fn client(address: u32, forwarded_for: Option<u32>) -> Client {
-    let ip = |bits| IpAddr::V4(Ipv4Addr::from_bits(bits));
-    Client {
-        address: ip(address),
-        forwarded_for: forwarded_for.map(ip),
-    }
+/// Returns the path from a connection through the addresses that it names.
+fn client(address: u32, forwarded_for: impl IntoIterator<Item = u32>) -> ClientPath {
+    let hops = iter::once(address).chain(forwarded_for);
+    // 0.0.0.0 would stand for unnamed clients.
+    hops.map(|bits| IpAddr::V4(Ipv4Addr::from_bits(bits + 1)))
+        .collect()
 }
 
 /// Lets clients take places in turn until none gets one, and returns how many they took.
-fn flood(reserve: &mut Reserve, clients: &[Client], is_behind_gap: bool) -> usize {
+fn flood(reserve: &mut Reserve, clients: &[ClientPath], is_behind_gap: bool) -> usize {
     let before = reserve.taken;
     for client in clients.iter().cycle().take(clients.len() * PLACES) {
         if reserve.has_place(PLACES, *client, is_behind_gap) {
@@ -40,6 +43,37 @@ fn floods_leave_places_for_a_newcomer() {
         let got = flood(&mut reserve, &[newcomer], false);
         assert!(got >= least, "{case}: {got}");
         assert!(reserve.taken <= PLACES, "{case}");
+    }
+}
+
+#[test]
+fn a_flood_at_a_follower_leaves_places_for_its_other_clients() {
+    for (case, flooder, neighbour, least) in [
+        ("of a node", client(1, [8]), client(1, [9]), 320),
+        ("of a gateway", client(1, [2, 8]), client(1, [2, 9]), 100),
+        (
+            "second tier",
+            client(1, [2, 3, 8]),
+            client(1, [2, 3, 9]),
+            50,
+        ),
+    ] {
+        let mut reserve = Reserve::default();
+        flood(&mut reserve, &[flooder], false);
+
+        let got = flood(&mut reserve, &[neighbour], false);
+        assert!(got >= least, "{case}: {got}");
+    }
+}
+
+#[test]
+fn a_client_of_a_gateway_gains_no_places_by_inventing_addresses() {
+    let invented: Vec<_> = (1..=500).map(|n| client(1, [2, n])).collect();
+
+    for is_behind_gap in [false, true] {
+        let alone = flood(&mut Reserve::default(), &[client(1, [2])], is_behind_gap);
+        let inventing = flood(&mut Reserve::default(), &invented, is_behind_gap);
+        assert_eq!(inventing, alone);
     }
 }
 

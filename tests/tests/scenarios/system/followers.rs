@@ -9,6 +9,8 @@
 //! | `own_blocks` | a follower that returns far behind, or to upstreams that have pruned |
 //! | `changes` | an EVM fork, and a validator set without any of the first validators |
 //! | `access` | who is served, and the settings that a follower refuses |
+//! | `shares` | a flood at a follower of a gas-free chain, beside its other clients |
+//! | `stale` | a follower that has lost its upstream, and the gateway before it |
 //! | `timelines` | a chain that was restarted below a follower's head, or that halts |
 
 mod access;
@@ -18,6 +20,8 @@ mod joining;
 mod lies;
 mod own_blocks;
 mod proxy;
+mod shares;
+mod stale;
 mod tiers;
 mod timelines;
 mod wallet;

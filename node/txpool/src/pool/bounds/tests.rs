@@ -100,10 +100,8 @@ fn the_room_follows_the_gas_limit_within_the_memory() {
 }
 
 fn at(address: u8) -> TxOrigin {
-    TxOrigin::Client(Client {
-        address: [10, 0, 0, address].into(),
-        forwarded_for: None,
-    })
+    let address = std::net::IpAddr::from([10, 0, 0, address]);
+    TxOrigin::Client(ClientPath::from_iter([address]))
 }
 
 /// A pool with 64 places for clients, and 32 in reserve.

@@ -1,0 +1,147 @@
+//! The addresses through which a call came, and their form in `X-Forwarded-For`.
+
+use std::{
+    fmt,
+    net::{IpAddr, Ipv4Addr},
+};
+
+/// The header in which a sender names its client. The farthest address comes first.
+pub const FORWARDED_FOR: &str = "x-forwarded-for";
+
+/// Limit on the addresses of a path: enough for three tiers of followers, with proxies between
+/// them. Farther addresses are ignored, so those clients have the share of the last hop in common.
+const MAX_HOPS: usize = 8;
+
+/// The hop that stands for the clients that a sender does not name.
+const UNNAMED: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+/// That hop in the header, as in RFC 7239, section 6.2. Release 0.6 takes it for a missing header.
+const UNNAMED_TEXT: &str = "unknown";
+
+/// Identifies a client by the addresses through which its call came, the nearest one first. The
+/// path is empty if the caller is no client.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ClientPath {
+    len: u8,
+    /// The unused ones are all [`UNNAMED`], so that equal paths compare as equal.
+    hops: [IpAddr; MAX_HOPS],
+}
+
+impl ClientPath {
+    /// Returns the path of a request, from the address of its connection and the lines of its
+    /// [`FORWARDED_FOR`] header. The path ends before an entry that cannot be read.
+    pub fn of_request<L>(connection: Option<IpAddr>, header_lines: L) -> Self
+    where
+        L: IntoIterator<IntoIter: DoubleEndedIterator, Item: AsRef<[u8]>>,
+    {
+        let mut path: Self = connection.into_iter().collect();
+
+        for line in header_lines.into_iter().rev() {
+            for entry in line.as_ref().rsplit(|byte| *byte == b',') {
+                let has_room = path.hops().len() < MAX_HOPS;
+                let Some(hop) = parse_hop(entry).filter(|_| has_room) else {
+                    return path;
+                };
+                path = path.followed_by(hop);
+            }
+        }
+        path
+    }
+
+    /// Returns the value of [`FORWARDED_FOR`] with which a call of this client is passed on. The
+    /// nearest address comes last, which is the only one that release 0.6 reads.
+    pub fn to_header(&self) -> String {
+        let text_of = |hop: &IpAddr| match *hop {
+            UNNAMED => UNNAMED_TEXT.to_owned(),
+            address => address.to_string(),
+        };
+        let entries: Vec<String> = self.hops().iter().rev().map(text_of).collect();
+        entries.join(", ")
+    }
+
+    /// Returns the addresses, the nearest one first. All but that one are unproven.
+    pub fn hops(&self) -> &[IpAddr] {
+        &self.hops[..usize::from(self.len)]
+    }
+
+    /// Returns the address of the connection. No other may appear in a log, or decide on access.
+    pub fn address(&self) -> Option<IpAddr> {
+        self.hops().first().copied()
+    }
+
+    /// Returns this path, unless it is empty.
+    pub fn known(self) -> Option<Self> {
+        self.address().map(|_| self)
+    }
+
+    /// Returns the path of the nearest `count` hops.
+    #[must_use]
+    pub fn prefix(&self, count: usize) -> Self {
+        self.hops().iter().copied().take(count).collect()
+    }
+
+    /// Returns each path whose share includes that of this client, from the connection down to
+    /// the client itself. The empty path yields itself, so that such callers have a share too.
+    pub fn prefixes(self) -> impl Iterator<Item = Self> {
+        let longest = self.hops().len().max(1);
+        (1..=longest).map(move |count| self.prefix(count))
+    }
+
+    /// Returns the path of the clients that this one does not name.
+    ///
+    /// A gateway marks the requests that its clients share in this way. Without the mark they would
+    /// count as its own, and could use up the share that its named clients are to divide.
+    #[must_use]
+    pub fn unnamed_clients(self) -> Self {
+        self.followed_by(UNNAMED)
+    }
+
+    /// Returns whether the last hop stands for clients that their sender has not named.
+    pub fn is_unnamed(&self) -> bool {
+        self.hops().last() == Some(&UNNAMED)
+    }
+
+    fn followed_by(mut self, hop: IpAddr) -> Self {
+        if let Some(unused) = self.hops.get_mut(usize::from(self.len)) {
+            *unused = hop;
+            self.len += 1;
+        }
+        self
+    }
+}
+
+fn parse_hop(entry: &[u8]) -> Option<IpAddr> {
+    let text = str::from_utf8(entry).ok()?.trim();
+    if text == UNNAMED_TEXT {
+        return Some(UNNAMED);
+    }
+
+    let address: IpAddr = text.parse().ok()?;
+    Some(address.to_canonical())
+}
+
+impl Default for ClientPath {
+    fn default() -> Self {
+        Self {
+            len: 0,
+            hops: [UNNAMED; MAX_HOPS],
+        }
+    }
+}
+
+impl FromIterator<IpAddr> for ClientPath {
+    fn from_iter<I: IntoIterator<Item = IpAddr>>(hops: I) -> Self {
+        hops.into_iter().fold(Self::default(), Self::followed_by)
+    }
+}
+
+/// Shows no forwarded address: a sender could otherwise put somebody else's into a log.
+impl fmt::Debug for ClientPath {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientPath")
+            .field("address", &self.address())
+            .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests;

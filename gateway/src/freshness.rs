@@ -1,0 +1,55 @@
+//! Whether the gateway's answers show the chain as it is now.
+//!
+//! A node that is cut off from the chain still answers, from its last block. The gateway goes on
+//! using it, because old answers are better than none, and `/readyz` stays green. But operators,
+//! load balancers and clients must be able to tell: by a warning, `/currentz` and `eth_syncing`.
+//!
+//! A node is *current* while it reports itself ready. Nodes judge that by the chain's own timing,
+//! so the pauses of an idle chain do not count against them.
+
+use axolotl_common::head_mark::HeadMark;
+use axolotl_jsonrpc::source::sync_progress;
+use serde_json::Value;
+
+use crate::{call::Call, gateway::Gateway, relay::Route, reply::Reply, warnings::Warning};
+
+/// Returns whether a node is current, or was so recently that a failover may be under way.
+pub(crate) fn is_current(gateway: &Gateway) -> bool {
+    let nodes = gateway.relay.nodes.all();
+    let has_current_node = nodes.iter().any(|node| node.is_ready());
+    let had_current_node = nodes.iter().any(|node| node.was_ready());
+
+    has_current_node || (had_current_node && !has_warned(gateway))
+}
+
+/// The warning appears only once the time for a failover has passed.
+fn has_warned(gateway: &Gateway) -> bool {
+    gateway.warnings.borrow().contains(&Warning::NoCurrentNode)
+}
+
+/// Returns the result of `eth_syncing` if the gateway lacks a current node. It cannot know how far
+/// the chain has got meanwhile, so its own head is also the highest block.
+pub(crate) fn stalled_progress(gateway: &Gateway) -> Option<Value> {
+    if !has_warned(gateway) || is_current(gateway) {
+        return None;
+    }
+
+    let relay = &gateway.relay;
+    let origin = relay.client.origin().unwrap_or_default().height().0;
+    let nodes = relay.nodes.all();
+    let head = nodes.iter().map(|node| node.head().height()).max();
+    let head = head.unwrap_or(0).max(origin);
+    Some(sync_progress(origin, head, head))
+}
+
+/// Answers `eth_syncing`, from a ready node if there is one.
+pub(crate) async fn answer_syncing(gateway: &Gateway, call: &Call, seen: &HeadMark) -> Reply {
+    let reply = gateway.relay.relay(&call.text, &Route::Pool, seen).await;
+
+    // A node of release 0.6 answers `false` although it is cut off.
+    let claims_to_be_current = reply.value() == Some(Value::Bool(false));
+    match stalled_progress(gateway) {
+        Some(progress) if claims_to_be_current => Reply::result(call.id.as_deref(), &progress),
+        _ => reply,
+    }
+}

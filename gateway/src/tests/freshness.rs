@@ -1,0 +1,46 @@
+//! A gateway whose nodes answer, but are cut off from the chain.
+
+use super::*;
+use crate::freshness::{is_current, stalled_progress};
+
+async fn probe(client: &Client, path: &str) -> StatusCode {
+    let response = client.http.get(format!("{}{path}", client.url)).send();
+    response.await.unwrap().status()
+}
+
+#[tokio::test]
+async fn a_cut_off_node_makes_the_gateway_stale_after_the_time_for_a_failover() {
+    let node = Node::start(9);
+    let client = Client::before(&[&node]).await;
+    let known_node = Arc::clone(&client.gateway.relay.nodes.all()[0]);
+
+    node.chain().is_alone = true;
+    until("the node is unready", || !known_node.is_ready()).await;
+    assert_eq!(probe(&client, "/currentz").await, StatusCode::OK);
+
+    until("the gateway is stale", || !is_current(&client.gateway)).await;
+    let current = probe(&client, "/currentz").await;
+    assert_eq!(current, StatusCode::SERVICE_UNAVAILABLE);
+    assert_eq!(probe(&client, "/readyz").await, StatusCode::OK);
+
+    let progress = json!({ "startingBlock": "0x0", "currentBlock": "0x9", "highestBlock": "0x9" });
+    let batch = json!([{ "jsonrpc": "2.0", "id": 1, "method": "eth_syncing" }]);
+    assert_eq!(client.call("eth_syncing", json!([])).await, progress);
+    assert_eq!(client.post(&batch).await[0]["result"], progress);
+
+    node.chain().is_alone = false;
+    until("the node is ready", || known_node.is_ready()).await;
+    assert_eq!(probe(&client, "/currentz").await, StatusCode::OK);
+    assert_eq!(stalled_progress(&client.gateway), None);
+}
+
+#[tokio::test]
+async fn a_gateway_that_never_had_a_current_node_fails_the_probe_at_once() {
+    let node = Node::start(9);
+    node.chain().is_alone = true;
+
+    let client = Client::before(&[&node]).await;
+
+    let current = probe(&client, "/currentz").await;
+    assert_eq!(current, StatusCode::SERVICE_UNAVAILABLE);
+}

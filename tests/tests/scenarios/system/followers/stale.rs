@@ -1,0 +1,157 @@
+//! A follower that has lost its upstream does not look current, and neither does its gateway.
+
+use anyhow::{Context, ensure};
+use axolotl_client::json_rpc::{JsonRpc, quantity};
+use axolotl_tests::{
+    Cluster, Timers, checks,
+    cluster::{CALL, START},
+    followers::{Credentials, Follower, genesis_hash},
+    ports::free_port,
+    processes::{self, Signal},
+    wait,
+};
+use reqwest::StatusCode;
+use serde_json::{Value, json};
+
+use super::start_chain;
+
+const WARNING: &str = "no_current_node";
+
+/// A member's follower, and a gateway that has no other node.
+struct Site {
+    follower: Follower,
+    gateway: JsonRpc,
+    http: reqwest::Client,
+}
+
+impl Site {
+    async fn start(cluster: &mut Cluster, follower: Follower) -> anyhow::Result<Self> {
+        let genesis = genesis_hash(&cluster.rpc("node1")?).await?;
+        let follower = follower.with("GENESIS_HASH", genesis).started(cluster)?;
+        follower.wait_ready().await?;
+
+        let settings = [("REGISTRY_URL", ""), ("GATEWAY_NODES", follower.url())];
+        let gateway = cluster.start_gateway_with(free_port()?, &settings).await?;
+        let http = axolotl_service::http_client::builder();
+        let site = Self {
+            follower,
+            gateway,
+            http: http.no_proxy().timeout(CALL).build()?,
+        };
+        site.wait_current().await?;
+        Ok(site)
+    }
+
+    async fn get(&self, path: &str) -> anyhow::Result<reqwest::Response> {
+        let url = format!("{}{path}", self.gateway.url());
+        Ok(self.http.get(url).send().await?)
+    }
+
+    async fn expect_probe(&self, path: &str, expected: StatusCode) -> anyhow::Result<()> {
+        let status = self.get(path).await?.status();
+        ensure!(status == expected, "{path} answers {status}");
+        Ok(())
+    }
+
+    async fn warns(&self) -> anyhow::Result<bool> {
+        let status: Value = self.get("/status").await?.json().await?;
+        let warnings = status["warnings"].as_array().context("no warnings")?;
+        Ok(warnings.iter().any(|warning| warning["code"] == WARNING))
+    }
+
+    async fn wait_current(&self) -> anyhow::Result<()> {
+        wait::until("the site to be current", START, async || {
+            ensure!(!self.warns().await?, "the gateway warns");
+            for server in [self.follower.client(), &self.gateway] {
+                let syncing = server.call("eth_syncing", json!([])).await?;
+                ensure!(syncing == false, "{}: {syncing}", server.url());
+            }
+            self.expect_probe("/currentz", StatusCode::OK).await
+        })
+        .await
+    }
+
+    /// Waits for the warning, and checks that the site then serves its last block but says so.
+    async fn wait_stale(&self) -> anyhow::Result<()> {
+        wait::until("the gateway's warning", START, async || {
+            ensure!(self.warns().await?, "there is none");
+            Ok(())
+        })
+        .await?;
+
+        self.expect_probe("/currentz", StatusCode::SERVICE_UNAVAILABLE)
+            .await?;
+        self.expect_probe("/readyz", StatusCode::OK).await?;
+
+        let head = Some(self.gateway.block_number().await?);
+        for server in [self.follower.client(), &self.gateway] {
+            let syncing = server.call("eth_syncing", json!([])).await?;
+            let has_geths_form = syncing["startingBlock"] == "0x0"
+                && quantity(&syncing["currentBlock"]) == head
+                && quantity(&syncing["highestBlock"]) >= head;
+            ensure!(has_geths_form, "{} at {head:?}: {syncing}", server.url());
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revoked_token_or_a_silent_upstream_makes_the_site_stale() -> anyhow::Result<()> {
+    let mut cluster = start_chain(1).await?;
+    let credentials = Credentials::create(&cluster)?;
+    let mut upstream = cluster.hand("observer")?;
+    upstream.env.extend(credentials.server_settings());
+    upstream
+        .env
+        .push(("ROLE".to_owned(), "observer".to_owned()));
+    let upstream_pid = cluster.start_hand(&upstream)?;
+    checks::reach(&credentials.client(upstream.rpc)?, 1).await?;
+
+    let url = credentials.follower_url(upstream.rpc);
+    let follower = Follower::new(&cluster, "follower", &[&url])?
+        .with("FOLLOW_CA_FILE", credentials.certificate());
+    let site = Site::start(&mut cluster, follower).await?;
+
+    credentials.revoke_followers()?;
+    site.wait_stale().await?;
+    ensure!(cluster.log("gateway")?.contains(WARNING), "no log line");
+    credentials.allow_followers(Credentials::FOLLOWER_METHODS)?;
+    site.wait_current().await?;
+
+    processes::signal(upstream_pid, Signal::STOP)?;
+    site.wait_stale().await?;
+    processes::signal(upstream_pid, Signal::CONT)?;
+    site.wait_current().await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failover_and_the_pauses_of_an_idle_chain_leave_the_site_current() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start_with_template(1, Timers::Production, |template| {
+        // Blocks are further apart than the gateway waits before it warns.
+        let timing = json!({ "emptyBlockIntervalMs": 7_000, "sealVetoMs": 21_000 });
+        template["axolotl"] = json!({ "timing": timing, "development": true });
+    })
+    .await?;
+    let node = cluster.rpc("node1")?;
+    let primary = Follower::new(&cluster, "primary", &[node.url()])?
+        .with("GENESIS_HASH", genesis_hash(&node).await?)
+        .started(&mut cluster)?;
+    primary.wait_ready().await?;
+    let follower = Follower::new(&cluster, "follower", &[primary.url(), node.url()])?;
+    let site = Site::start(&mut cluster, follower).await?;
+
+    primary.kill().await?;
+    let last = node.block_number().await? + 2;
+    let tripped = wait::until("two more blocks", START, async || {
+        let probe = site.get("/currentz").await?.status();
+        let has_tripped = probe != StatusCode::OK || site.warns().await?;
+        let head = site.gateway.block_number().await?;
+        ensure!(has_tripped || head >= last, "at {head} of {last}");
+        Ok(has_tripped)
+    })
+    .await?;
+
+    ensure!(!tripped, "the gateway was taken for stale");
+    cluster.finish().await
+}
