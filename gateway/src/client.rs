@@ -42,6 +42,9 @@ const MAX_IDLE_CONNECTIONS: usize = 64;
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Longest time for one answer: a little more than a node gives a request.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(35);
+/// Replaces [`ANSWER_TIMEOUT`] for a follower, whose answer passes through at the speed of its line.
+/// The server's write timeout ends a slower transfer than this allows for.
+const SYNC_ANSWER_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 /// A node that does not answer within this is not called: together with the polling interval, a node that hangs is noticed after
 /// 1.5 s.
 pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -189,6 +192,8 @@ enum Purpose {
     MergedReads,
     /// They are of this client.
     ForClient(ClientPath),
+    /// It is a follower's request for blocks or state.
+    Sync,
 }
 
 /// The HTTP client, and the chain that it is bound to.
@@ -285,6 +290,17 @@ impl Client {
         self.exchange(node, body, seen, id, Purpose::ForClient(client))
     }
 
+    /// As [`Self::call`], for a follower's request, whose answer may take long to pass through.
+    pub(crate) async fn call_sync(
+        &self,
+        node: &Arc<Node>,
+        body: &Bytes,
+        seen: &HeadMark,
+        id: Option<&RequestId>,
+    ) -> Result<Reply, Silence> {
+        self.exchange(node, body, seen, id, Purpose::Sync).await
+    }
+
     async fn exchange(
         &self,
         node: &Arc<Node>,
@@ -304,10 +320,15 @@ impl Client {
         if matches!(purpose, Purpose::MergedReads) {
             request = request.header(MERGED_HEADER, "1");
         }
+        if matches!(purpose, Purpose::Sync) {
+            request = request.timeout(SYNC_ANSWER_TIMEOUT);
+        }
 
         let client = match purpose {
             Purpose::ForClient(client) => client,
-            Purpose::Plain | Purpose::MergedReads => ClientPath::default().unnamed_clients(),
+            Purpose::Plain | Purpose::MergedReads | Purpose::Sync => {
+                ClientPath::default().unnamed_clients()
+            }
         };
         let request = request.header(FORWARDED_FOR, client.to_header());
 

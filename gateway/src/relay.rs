@@ -349,6 +349,13 @@ impl Relay {
                 may_share: true, ..
             } => self.send(node, vec![body.clone()], seen).await.remove(0),
             Route::CheapRead => Box::pin(self.read(node, body, seen)).await,
+            Route::Follower(_) if self.local.is_none() => {
+                Box::pin(
+                    self.client
+                        .call_sync(node, body, seen, self.request.as_ref()),
+                )
+                .await
+            }
             _ => self.call(node, body, seen).await,
         };
         *may_have_arrived |= reply.as_ref().is_err_and(Silence::may_have_arrived);

@@ -15,7 +15,8 @@ use std::{
 use anyhow::Context;
 use axolotl_chain::{Backfill, RepairFault, StorageError, UnverifiedBlock};
 use axolotl_common::{Height, certificate::CertificateError};
-use axolotl_network::Fault;
+use axolotl_engine::sync::require_speed;
+use axolotl_network::{Fault, speed::MinSpeed};
 use axolotl_service::telemetry::LogThrottle;
 use futures::future::join_all;
 use tokio::time::sleep;
@@ -66,6 +67,7 @@ async fn fill(node: &Node, rate: Option<NonZeroU32>) -> anyhow::Result<()> {
     // Nodes that join at the same time begin with different peers.
     let mut planner = Planner::new(usize::from(node.key.0[0]), rate);
     let (mut traffic, mut warnings) = (Traffic::of(node), LogThrottle::default());
+    let mut min_speed = MinSpeed::PREFERRED;
     loop {
         if is_short_of_space(node) {
             warnings.log(|| tracing::warn!("backfill waits for free disk space"));
@@ -92,7 +94,8 @@ async fn fill(node: &Node, rate: Option<NonZeroU32>) -> anyhow::Result<()> {
                     sleep(RETRY).await;
                     continue;
                 }
-                let (work, back) = round(node, backfill, &mut planner, &chunks).await?;
+                let (work, back) =
+                    round(node, backfill, &mut planner, &chunks, &mut min_speed).await?;
                 backfill = back;
                 work
             }
@@ -125,13 +128,24 @@ async fn round(
     backfill: Backfill,
     planner: &mut Planner,
     chunks: &[Chunk],
+    min_speed: &mut MinSpeed,
 ) -> anyhow::Result<(Duration, Backfill)> {
-    let fetches = chunks
-        .iter()
-        .map(|chunk| fetch::chunk(&node.chain, &node.sources, chunk));
+    let speed_per_source = min_speed.shared_by(chunks.len() as u64);
+    let fetches = chunks.iter().map(|chunk| {
+        let requests = fetch::chunk(&node.chain, &node.sources, chunk);
+        require_speed(&*chunk.source, speed_per_source, requests)
+    });
+    let outcomes = join_all(fetches).await;
+
+    // If a source was too slow and no other did better, the cause may be this node's own line.
+    let has_any_chunk = outcomes.iter().any(|outcome| matches!(outcome, Ok(Ok(_))));
+    if !has_any_chunk && outcomes.iter().any(Result::is_err) {
+        *min_speed = min_speed.lowered();
+    }
+
     let mut arrived: Vec<Vec<UnverifiedBlock>> = Vec::new();
-    for (index, (chunk, fetched)) in chunks.iter().zip(join_all(fetches).await).enumerate() {
-        match fetched {
+    for (index, (chunk, outcome)) in chunks.iter().zip(outcomes).enumerate() {
+        match outcome.unwrap_or(Err(Miss::NoAnswer)) {
             Ok(blocks) if arrived.len() == index => {
                 planner.arrived(chunk, &blocks);
                 arrived.push(blocks);

@@ -1,15 +1,20 @@
 //! Repairs damaged blocks as soon as they are noted: from the consensus log, or else from other sources. Restores lost receipts, too.
 
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
 
 use anyhow::Context;
 use axolotl_chain::{BlockLogScrub, BlockScrubOutcome, Chain, StorageError, UnverifiedBlock};
 use axolotl_common::{BlockRanges, Height};
 use axolotl_engine::{
     engine::repair_from_log,
-    sync::{ChainDataSource, ChainDataSources, add_failures},
+    sync::{ChainDataSource, ChainDataSources, add_failures, require_speed},
 };
-use axolotl_network::Fault;
+use axolotl_network::{Fault, speed::MinSpeed};
 use tokio::time::timeout;
 
 /// First and longest pause before the peers are asked again for a block that none of them gave.
@@ -88,9 +93,9 @@ pub(crate) async fn restore_receipts(
                 .into_iter()
                 .filter(|offer| offer.held_blocks.contains(height));
             let mut is_restored = false;
-            for source in offers.map(|offer| offer.source) {
-                let found = fetch(&chain, &sources, &source, height).await;
-                if let Some(found) = found.filter(|found| found.receipts.is_some()) {
+            let mut candidates = Candidates::new(offers.map(|offer| offer.source));
+            while let Some((source, found)) = candidates.next_copy(&chain, &sources, height).await {
+                if found.receipts.is_some() {
                     is_restored = offer(&chain, &*source, height, found).await?;
                 }
                 if is_restored {
@@ -137,10 +142,8 @@ async fn from_sources(
 ) -> anyhow::Result<()> {
     let mut without_receipts = None;
     // Also those that claim only newer blocks: every node has the blocks that begin epochs.
-    for source in sources.offers().into_iter().map(|offer| offer.source) {
-        let Some(found) = fetch(chain, sources, &source, height).await else {
-            continue;
-        };
+    let mut candidates = Candidates::new(sources.offers().into_iter().map(|offer| offer.source));
+    while let Some((source, found)) = candidates.next_copy(chain, sources, height).await {
         if found.receipts.is_none() {
             without_receipts.get_or_insert((source, found));
         } else if offer(chain, &*source, height, found).await? {
@@ -154,6 +157,38 @@ async fn from_sources(
         tracing::warn!(%height, peer = %source, "a damaged block was replaced, but no peer has its receipts");
     }
     Ok(())
+}
+
+/// The sources that have yet to be asked for a block, each with the speed that it must keep.
+struct Candidates(VecDeque<(Arc<dyn ChainDataSource>, MinSpeed)>);
+
+impl Candidates {
+    fn new(sources: impl Iterator<Item = Arc<dyn ChainDataSource>>) -> Self {
+        Self(
+            sources
+                .map(|source| (source, MinSpeed::PREFERRED))
+                .collect(),
+        )
+    }
+
+    /// Returns the next copy of a block that a source delivers. A slow source is asked again after
+    /// the others, at a lower speed: it may have the only copy, or this node's line may be slow.
+    async fn next_copy(
+        &mut self,
+        chain: &Chain,
+        sources: &ChainDataSources,
+        height: Height,
+    ) -> Option<(Arc<dyn ChainDataSource>, UnverifiedBlock)> {
+        while let Some((source, speed)) = self.0.pop_front() {
+            let requests = fetch(chain, sources, &source, height);
+            match require_speed(&*source, speed, requests).await {
+                Ok(Some(found)) => return Some((source, found)),
+                Ok(None) => {}
+                Err(_) => self.0.push_back((source, speed.lowered())),
+            }
+        }
+        None
+    }
 }
 
 async fn fetch(

@@ -53,6 +53,7 @@ pub mod rogue;
 pub mod s3;
 pub mod settings;
 pub mod setup;
+pub mod slow_line;
 pub mod strangers;
 mod timers;
 pub mod times;

@@ -370,12 +370,22 @@ impl ResolvesClientCert for ClientIdentity {
 ///
 /// # Errors
 /// When the connection fails or times out.
-pub async fn read_body(
+pub async fn read_body(response: Response, max_bytes: usize) -> reqwest::Result<Option<Vec<u8>>> {
+    read_body_counting(response, max_bytes, |_| {}).await
+}
+
+/// As [`read_body`], and passes the length of each piece to `count` when it arrives.
+///
+/// # Errors
+/// As [`read_body`].
+pub async fn read_body_counting(
     mut response: Response,
     max_bytes: usize,
+    count: impl Fn(usize),
 ) -> reqwest::Result<Option<Vec<u8>>> {
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await? {
+        count(chunk.len());
         if body.len() + chunk.len() > max_bytes {
             return Ok(None);
         }

@@ -11,10 +11,7 @@ use sha2::{Digest, Sha256};
 
 use super::{
     NetworkError,
-    codec::{
-        Incoming, LimitedCodec, SyncRequest, SyncResponse, TransactionsRequest,
-        TransactionsResponse, WireStatus,
-    },
+    codec::{LimitedCodec, TransactionsRequest, TransactionsResponse, WireStatus},
     connection::ProcessId,
     guard::Guarded,
     handshakes::Handshakes,
@@ -23,11 +20,12 @@ use super::{
         GOSSIP_QUEUE_PER_PEER, GOSSIP_SEND_TIMEOUT, GOSSIP_UNWANTED_BYTES, MAX_CONNECTIONS,
         MAX_CONNECTIONS_FROM_PEERS, MAX_CONNECTIONS_PER_PEER, MAX_CONSENSUS_OVERHEAD_BYTES,
         MAX_MESSAGES_PER_FRAME, MAX_NEGOTIATING_STREAMS, MAX_PENDING_INCOMING,
-        MAX_PENDING_OUTGOING, MAX_STATUS_BYTES, MAX_STATUS_STREAMS, MAX_SYNC_REQUEST_BYTES,
-        MAX_SYNC_RESPONSE_BYTES, MAX_SYNC_STREAMS, MAX_TRANSACTIONS_MESSAGE_BYTES,
-        MAX_TRANSACTIONS_STREAMS, STATUS_TIMEOUT, SYNC_STREAM_TIMEOUT, TRANSACTIONS_TIMEOUT,
+        MAX_PENDING_OUTGOING, MAX_STATUS_BYTES, MAX_STATUS_STREAMS, MAX_SYNC_STREAMS,
+        MAX_TRANSACTIONS_MESSAGE_BYTES, MAX_TRANSACTIONS_STREAMS, STATUS_TIMEOUT,
+        SYNC_STREAM_TIMEOUT, TRANSACTIONS_TIMEOUT,
     },
     pings::Pings,
+    sync_codec::SyncCodec,
     transport::transport,
 };
 
@@ -43,7 +41,7 @@ pub(crate) struct Behaviour {
     pub(crate) handshakes: Handshakes,
     pub(crate) gossip: Guarded<Gossip>,
     pub(crate) status: Exchange<WireStatus, WireStatus>,
-    pub(crate) sync: Exchange<SyncRequest, SyncResponse>,
+    pub(crate) sync: request_response::Behaviour<SyncCodec>,
     pub(crate) transactions: Exchange<TransactionsRequest, TransactionsResponse>,
     pub(crate) identify: identify::Behaviour,
     pub(crate) kad: kad::Behaviour<kad::store::MemoryStore>,
@@ -175,24 +173,17 @@ fn gossip(topics: &Topics, max_block_bytes: usize) -> Result<Gossip, NetworkErro
     Ok(gossip)
 }
 
-fn exchange<Request, Response>(
+fn exchange<Codec>(
     name: &'static str,
-    max_request_bytes: usize,
-    max_response_bytes: usize,
+    codec: Codec,
     timeout: Duration,
     max_streams: usize,
-) -> Exchange<Request, Response>
+) -> request_response::Behaviour<Codec>
 where
-    LimitedCodec<Request, Response>: request_response::Codec<
-            Protocol = StreamProtocol,
-            Request = Incoming<Request>,
-            Response = Response,
-        > + Clone
-        + Send
-        + 'static,
+    Codec: request_response::Codec<Protocol = StreamProtocol> + Clone + Send + 'static,
 {
     request_response::Behaviour::with_codec(
-        LimitedCodec::new(max_request_bytes, max_response_bytes),
+        codec,
         [(
             StreamProtocol::new(name),
             request_response::ProtocolSupport::Full,
@@ -245,22 +236,19 @@ pub(crate) fn swarm(
         gossip: Guarded::new(gossip(topics, max_block_bytes)?),
         status: exchange(
             "/axolotl/status/1",
-            MAX_STATUS_BYTES,
-            MAX_STATUS_BYTES,
+            LimitedCodec::new(MAX_STATUS_BYTES, MAX_STATUS_BYTES),
             STATUS_TIMEOUT,
             MAX_STATUS_STREAMS,
         ),
         sync: exchange(
             "/axolotl/sync/1",
-            MAX_SYNC_REQUEST_BYTES,
-            MAX_SYNC_RESPONSE_BYTES,
+            SyncCodec::new(),
             SYNC_STREAM_TIMEOUT,
             MAX_SYNC_STREAMS,
         ),
         transactions: exchange(
             "/axolotl/tx/1",
-            MAX_TRANSACTIONS_MESSAGE_BYTES,
-            64,
+            LimitedCodec::new(MAX_TRANSACTIONS_MESSAGE_BYTES, 64),
             TRANSACTIONS_TIMEOUT,
             MAX_TRANSACTIONS_STREAMS,
         ),

@@ -519,9 +519,13 @@ fn encode(message: &impl Serialize) -> io::Result<Vec<u8>> {
 /// Memory grows with the bytes that are read, never with a length that the message claims.
 fn decode<T: de::DeserializeOwned>(bytes: &[u8]) -> Result<T, WireError> {
     let decoded = ciborium::de::from_reader_with_recursion_limit(bytes, MAX_CBOR_DEPTH);
-    decoded.map_err(|error| WireError::Malformed {
-        what: "message",
-        detail: error.to_string(),
+    decoded.map_err(|error| match error {
+        // Reading from a slice fails only at its end.
+        ciborium::de::Error::Io(_) => WireError::CutOff("message"),
+        error => WireError::Malformed {
+            what: "message",
+            detail: error.to_string(),
+        },
     })
 }
 

@@ -2,6 +2,8 @@
 //!
 //! A pong is a sign of life, and so is a heartbeat of consensus. A heartbeat proves only one direction, and may have waited
 //! in a buffer, so it only prolongs what a pong has shown.
+//!
+//! On a slow line, a pong waits behind the answers of sync. While those move, it gets more time.
 
 use std::time::Instant;
 
@@ -9,6 +11,7 @@ use libp2p::swarm::ConnectionId;
 
 use super::limits::{
     HEARTBEAT_LATE, PING_INTERVAL, PING_INTERVAL_MAX, PONG_BEFORE_CLOSE, PONG_OVERDUE,
+    PONG_OVERDUE_IN_TRANSFER,
 };
 
 /// Drawn at each start of a network: tells apart processes that have one key.
@@ -24,6 +27,8 @@ pub(crate) struct Connection {
     /// The last sign of life, or the start.
     alive_at: Instant,
     pong_at: Option<Instant>,
+    /// When answers of sync last moved to or from the peer, on any of its connections.
+    transferred_at: Option<Instant>,
     /// `None` while a ping is under way.
     ping_due: Option<Instant>,
 }
@@ -37,6 +42,7 @@ impl Connection {
             opened_at: now,
             alive_at: now,
             pong_at: None,
+            transferred_at: None,
             ping_due: None,
         }
     }
@@ -48,7 +54,23 @@ impl Connection {
 
     /// Returns when the connection counts as dead, unless there is a sign of life before.
     pub(crate) fn overdue_at(&self) -> Instant {
-        self.alive_at + PONG_OVERDUE
+        let active_at = self
+            .transferred_at
+            .map_or(self.alive_at, |at| at.max(self.alive_at));
+
+        // The answers may travel on another connection, so they cannot excuse this one for ever.
+        (active_at + PONG_OVERDUE).min(self.alive_at + PONG_OVERDUE_IN_TRANSFER)
+    }
+
+    /// Records that answers of sync have moved to or from the peer.
+    pub(crate) fn transferred(&mut self, now: Instant) {
+        self.transferred_at = Some(now);
+    }
+
+    /// Returns whether answers of sync have moved lately.
+    pub(crate) fn is_transferring(&self, now: Instant) -> bool {
+        self.transferred_at
+            .is_some_and(|at| now < at + PONG_OVERDUE)
     }
 
     /// Returns whether this connection leads to the same process as an older one that works. A peer also dials again when its

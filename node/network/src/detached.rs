@@ -26,6 +26,7 @@ pub fn detached(key: PublicKey, registry: &mut Registry) -> (Network, JoinHandle
         addresses: watch::channel(Vec::new()).1,
         max_consensus_bytes: usize::MAX,
         metrics: Metrics::new(registry),
+        answer_bytes: super::speed::ByteCounter::default(),
         shutdown: shutdown.clone(),
     };
     let task = tokio::spawn(async move {

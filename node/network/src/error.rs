@@ -89,6 +89,10 @@ pub enum RequestError {
     /// No answer in time.
     #[error("request timed out")]
     Timeout,
+    /// The answer began to arrive, but too slowly. The peer was not charged, because the cause may
+    /// be this node's line.
+    #[error(transparent)]
+    TooSlow(super::speed::TooSlow),
     /// The connection broke, or the peer declined.
     #[error("no response: {detail}")]
     Declined {

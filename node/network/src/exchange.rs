@@ -16,6 +16,7 @@ use super::{
     limits::{MAX_OPEN_REQUESTS, MAX_SYNC_BLOCKS},
     peers::Traffic,
     service::{BlocksAnswer, Service, StatusReply},
+    sync_codec::{Transfer, WithTransfer},
 };
 
 impl Service {
@@ -23,6 +24,7 @@ impl Service {
         &mut self,
         peer: PublicKey,
         request: SyncRequest,
+        mut transfer: Transfer,
         reply: BlocksAnswer,
     ) {
         let refused = if !self.is_connected(&peer) {
@@ -38,11 +40,27 @@ impl Service {
             let _ = reply.send(Err(error));
             return;
         }
+
+        transfer.counters.extend(self.parts.peers.sync_bytes(&peer));
         let id = self
             .behaviour()
             .sync
-            .send_request(&peer_id(&peer), Incoming::Good(request));
+            .send_request(&peer_id(&peer), (Incoming::Good(request), transfer));
         self.blocks.insert(id, (peer, reply));
+    }
+
+    pub(super) fn send_blocks(
+        &mut self,
+        peer: &PublicKey,
+        channel: rr::ResponseChannel<WithTransfer<SyncResponse>>,
+        response: SyncResponse,
+    ) {
+        let mut transfer = Transfer::default();
+        transfer.counters.extend(self.parts.peers.sync_bytes(peer));
+
+        // An error means that the peer no longer waits.
+        let sync = &mut self.behaviour().sync;
+        let _ = sync.send_response(channel, (response, transfer));
     }
 
     pub(super) fn request_status(&mut self, peer: PublicKey, reply: Option<StatusReply>) {
@@ -175,12 +193,14 @@ impl Service {
     pub(super) fn on_sync(
         &mut self,
         now: Instant,
-        event: rr::Event<Incoming<SyncRequest>, SyncResponse>,
+        event: rr::Event<WithTransfer<Incoming<SyncRequest>>, WithTransfer<SyncResponse>>,
     ) {
         match event {
             rr::Event::Message { peer, message, .. } => match message {
                 rr::Message::Request {
-                    request, channel, ..
+                    request: (request, _),
+                    channel,
+                    ..
                 } => {
                     let (Some((from, request)), Some(commands)) = (
                         self.admit_request(now, &peer, request),
@@ -192,7 +212,11 @@ impl Service {
                         self.charge(&from, Fault::Oversized);
                         return;
                     }
-                    let reply = BlocksReply { channel, commands };
+                    let reply = BlocksReply {
+                        peer: from,
+                        channel,
+                        commands,
+                    };
                     self.parts.events.offer(match request.locked {
                         None if request.snapshot.is_some() => NetworkEvent::SnapshotWanted {
                             from,
@@ -223,7 +247,7 @@ impl Service {
                 }
                 rr::Message::Response {
                     request_id,
-                    response,
+                    response: (response, _),
                 } => {
                     if let Some((_, reply)) = self.blocks.remove(&request_id) {
                         let _ = reply.send(Ok(response));
@@ -321,7 +345,13 @@ impl Service {
     fn failed(&mut self, peer: &PublicKey, failure: rr::OutboundFailure) -> RequestError {
         match failure {
             rr::OutboundFailure::Timeout => {
-                self.charge(peer, Fault::Unanswered);
+                // On a slow line, an honest peer's short answers wait behind its long ones.
+                if !self.parts.peers.is_transferring(Instant::now(), peer) {
+                    self.charge(peer, Fault::Unanswered);
+                }
+                RequestError::Timeout
+            }
+            rr::OutboundFailure::Io(error) if error.kind() == std::io::ErrorKind::TimedOut => {
                 RequestError::Timeout
             }
             rr::OutboundFailure::Io(error) if error.kind() == std::io::ErrorKind::InvalidData => {

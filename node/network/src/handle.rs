@@ -11,10 +11,7 @@ use std::{
 use alloy_primitives::Bytes;
 use axolotl_common::{ChainRef, Hash, Height, KeyPair, PublicKey};
 use libp2p::{Multiaddr, PeerId, gossipsub::MessageId, request_response::ResponseChannel};
-use tokio::{
-    sync::{mpsc, oneshot, watch},
-    time::timeout,
-};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -26,7 +23,12 @@ use super::{
         SYNC_TIMEOUT,
     },
     metrics::Metrics,
+    speed::{ByteCounter, MinSpeed},
+    sync_codec::{Transfer, WithTransfer},
 };
+
+/// The speed that the answer to a sync request must keep.
+const SYNC_SPEED: MinSpeed = MinSpeed::floor(SYNC_TIMEOUT);
 
 /// Room that CBOR takes in a direct message with transactions, beyond what gossip takes.
 const CBOR_ROOM_BYTES: usize = 16 << 10;
@@ -82,7 +84,8 @@ pub(crate) enum GossipValidation {
 /// no answer and asks another one.
 #[derive(Debug)]
 pub struct BlocksReply {
-    pub(crate) channel: ResponseChannel<SyncResponse>,
+    pub(crate) peer: PublicKey,
+    pub(crate) channel: ResponseChannel<WithTransfer<SyncResponse>>,
     pub(crate) commands: mpsc::Sender<Command>,
 }
 
@@ -92,6 +95,7 @@ impl BlocksReply {
         let response = SyncResponse::from(blocks);
         // A full queue drops the answer; the peer's request then fails, and it asks again.
         let _ = self.commands.try_send(Command::Blocks {
+            peer: self.peer,
             channel: self.channel,
             response,
         });
@@ -102,6 +106,7 @@ impl BlocksReply {
     pub fn send_items(self, items: impl IntoIterator<Item = Bytes>) {
         let fits = |item: &Bytes| item.len() <= MAX_SYNC_ITEM_BYTES;
         let _ = self.commands.try_send(Command::Blocks {
+            peer: self.peer,
             channel: self.channel,
             response: SyncResponse::items(items.into_iter().take_while(fits)),
         });
@@ -237,6 +242,7 @@ pub(crate) enum Command {
     RequestBlocks {
         peer: PublicKey,
         request: SyncRequest,
+        transfer: Transfer,
         reply: oneshot::Sender<Result<SyncResponse, RequestError>>,
     },
     RequestStatus {
@@ -245,7 +251,8 @@ pub(crate) enum Command {
     },
     AskStatuses,
     Blocks {
-        channel: ResponseChannel<SyncResponse>,
+        peer: PublicKey,
+        channel: ResponseChannel<WithTransfer<SyncResponse>>,
         response: SyncResponse,
     },
     SetAllowed(BTreeMap<PublicKey, Vec<String>>),
@@ -271,6 +278,8 @@ pub struct Network {
     pub(crate) addresses: watch::Receiver<Vec<String>>,
     pub(crate) max_consensus_bytes: usize,
     pub(crate) metrics: Metrics,
+    /// Counts the bytes of the answers to the sync requests of this handle.
+    pub(crate) answer_bytes: ByteCounter,
     pub(crate) shutdown: CancellationToken,
 }
 
@@ -278,6 +287,15 @@ impl Network {
     /// The node's own key.
     pub fn key(&self) -> PublicKey {
         self.key
+    }
+
+    /// Returns a handle that adds the bytes of sync answers to `counter` while they arrive.
+    #[must_use]
+    pub fn counting_answers(&self, counter: ByteCounter) -> Self {
+        Self {
+            answer_bytes: counter,
+            ..self.clone()
+        }
     }
 
     /// Gossips a consensus message. Never waits. The same bytes are sent once in 5 s only: a resend
@@ -476,7 +494,7 @@ impl Network {
     ) -> Result<Vec<SyncBlock>, RequestError> {
         let count = request.count.min(MAX_SYNC_BLOCKS as u32);
         let request = SyncRequest { count, ..request };
-        let response = self.request_sync(peer, request, SYNC_TIMEOUT).await?;
+        let response = self.request_sync(peer, request, SYNC_SPEED).await?;
         let blocks = Vec::<SyncBlock>::try_from(response).map_err(|error| {
             self.report(peer, Fault::Garbage);
             RequestError::from(error)
@@ -502,7 +520,11 @@ impl Network {
         block: Hash,
     ) -> Result<Option<Bytes>, RequestError> {
         let request = SyncRequest::locked(block);
-        let found = self.request_items(peer, request, LOCKED_TIMEOUT).await;
+
+        // The task that needs the block has a deadline of its own, and one slow holder must not use
+        // it up.
+        let speed = MinSpeed::deadline(LOCKED_TIMEOUT);
+        let found = self.request_items(peer, request, speed).await;
         Ok(found?.pop())
     }
 
@@ -518,7 +540,7 @@ impl Network {
         count: u32,
     ) -> Result<Vec<Bytes>, RequestError> {
         let request = SyncRequest::receipts(from, count.min(MAX_SYNC_BLOCKS as u32));
-        self.request_items(peer, request, SYNC_TIMEOUT).await
+        self.request_items(peer, request, SYNC_SPEED).await
     }
 
     /// Asks a peer for a part of its state; `None` when it does not serve that. Request and answer are those of `node/chain`,
@@ -532,7 +554,7 @@ impl Network {
         request: Bytes,
     ) -> Result<Option<Bytes>, RequestError> {
         let request = SyncRequest::snapshot(&request);
-        Ok(self.request_items(peer, request, SYNC_TIMEOUT).await?.pop())
+        Ok(self.request_items(peer, request, SYNC_SPEED).await?.pop())
     }
 
     /// Asks a peer for a page of its transaction pool; `None` when its release serves none. The answer is unchecked.
@@ -545,7 +567,7 @@ impl Network {
         request: &[u8],
     ) -> Result<Option<Bytes>, RequestError> {
         Ok(self
-            .request_items(peer, SyncRequest::pool(request), SYNC_TIMEOUT)
+            .request_items(peer, SyncRequest::pool(request), SYNC_SPEED)
             .await?
             .pop())
     }
@@ -554,10 +576,10 @@ impl Network {
         &self,
         peer: PublicKey,
         request: SyncRequest,
-        limit: Duration,
+        speed: MinSpeed,
     ) -> Result<Vec<Bytes>, RequestError> {
         let most = request.items() as usize;
-        let response = self.request_sync(peer, request, limit).await?;
+        let response = self.request_sync(peer, request, speed).await?;
         response.into_items(most).map_err(|error| {
             self.report(peer, Fault::Oversized);
             RequestError::from(error)
@@ -568,20 +590,33 @@ impl Network {
         &self,
         peer: PublicKey,
         request: SyncRequest,
-        limit: Duration,
+        speed: MinSpeed,
     ) -> Result<SyncResponse, RequestError> {
+        let received = ByteCounter::default();
+        let transfer = Transfer {
+            counters: vec![received.clone(), self.answer_bytes.clone()],
+            abandoned: CancellationToken::new(),
+        };
+        let _abandon_on_drop = transfer.abandoned.clone().drop_guard();
+
         let (reply, answer) = oneshot::channel();
         let command = Command::RequestBlocks {
             peer,
             request,
+            transfer,
             reply,
         };
         let sent = self.commands.send(command).await;
         sent.map_err(|_| RequestError::Ended)?;
-        let response = timeout(limit, answer).await.map_err(|_| {
-            self.report(peer, Fault::Unanswered);
-            RequestError::Timeout
-        })?;
+
+        let response = match speed.download(&peer, &received, answer).await {
+            Ok(response) => response,
+            Err(too_slow) if received.total() > 0 => return Err(RequestError::TooSlow(too_slow)),
+            Err(_) => {
+                self.report(peer, Fault::Unanswered);
+                return Err(RequestError::Timeout);
+            }
+        };
         response.map_err(|_| RequestError::Ended)?
     }
 

@@ -58,6 +58,8 @@ mod publish;
 mod repair;
 mod score;
 mod service;
+pub mod speed;
+mod sync_codec;
 mod transport;
 pub mod vote_paths;
 
@@ -216,6 +218,7 @@ impl Network {
             addresses,
             max_consensus_bytes: behaviour::max_consensus_bytes(config.max_block_bytes),
             metrics,
+            answer_bytes: speed::ByteCounter::default(),
             shutdown,
         };
         Ok((network, event_receiver, task))

@@ -70,13 +70,17 @@ const _: () = assert!(
         >= MAX_ANY_BLOCK_BYTES + MAX_PROOF_BYTES + MAX_RECORDS_AHEAD_BYTES + SYNC_FRAME_BYTES,
     "the largest block can be synced, with its proof and the records ahead of it"
 );
-/// A sync request fails after this.
+/// A sync request fails after this long in which its answer did not keep the
+/// [floor](super::speed::MinSpeed::floor) of speed.
 pub const SYNC_TIMEOUT: Duration = Duration::from_secs(8);
 /// A request for a block that is not final fails after this: another holder is asked then.
 pub const LOCKED_TIMEOUT: Duration = Duration::from_secs(2);
-/// The stream of a sync request ends after this, on both sides. Longer than [`SYNC_TIMEOUT`]: the
-/// requesting side must not mistake a timeout of the other side for a refusal.
-pub const SYNC_STREAM_TIMEOUT: Duration = Duration::from_secs(12);
+/// Replaces [`SYNC_TIMEOUT`] for the serving side, which sees progress only when the peer grants
+/// the next 128 KiB. At the floor of speed, that happens every 32 s.
+pub const SYNC_WRITE_TIMEOUT: Duration = Duration::from_secs(64);
+/// The stream of a sync request ends after this at the latest, on both sides. The largest answer
+/// needs less at the floor of speed.
+pub const SYNC_STREAM_TIMEOUT: Duration = Duration::from_secs(90 * 60);
 /// Sync requests of one peer served or awaited at a time; more are refused.
 pub const MAX_SYNC_STREAMS: usize = 8;
 
@@ -124,6 +128,12 @@ const _: () = assert!(2 * HEARTBEAT_LATE.as_millis() < PONG_BEFORE_CLOSE.as_mill
 /// A connection on which the peer's machine acknowledges nothing that was sent for so long fails. TCP sends again
 /// after 0.2 s, then after twice as long each time: four losses in a row are not a coincidence.
 pub const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longest time without a sign of life for a connection whose pong may be queued behind answers of
+/// sync, because those are still moving.
+pub const PONG_OVERDUE_IN_TRANSFER: Duration = Duration::from_secs(30);
+/// Limit on the unsent bytes that the kernel queues for a connection. Votes and pings wait behind
+/// them, and without a limit they grow to megabytes: many seconds of a slow line.
+pub const MAX_UNSENT_BYTES: u32 = 32 << 10;
 /// A peer counts as connected while its last sign of life is at most so old.
 pub const PONG_FRESH: Duration = Duration::from_secs(5);
 

@@ -22,6 +22,7 @@ use super::{
         STATUS_TTL, TICK, TRANSACTION_BYTES_PER_S, TRANSACTION_MESSAGES_PER_S,
     },
     score::{Fault, Rate, Score},
+    speed::ByteCounter,
 };
 
 /// Failed dials in a row after which a peer that may be gone for good is left to dial this node.
@@ -54,6 +55,9 @@ struct Peer {
     rtt: Option<Duration>,
     /// The last pong, or a later heartbeat that counts as one.
     last_pong: Option<Instant>,
+    /// Bytes of sync answers to and from the peer, and their number at the last check.
+    sync_bytes: ByteCounter,
+    checked_sync_bytes: u64,
     status: Option<(PeerStatus, Instant)>,
     status_due: Instant,
     status_open: bool,
@@ -96,6 +100,8 @@ impl Peer {
             last_connected_s: 0,
             rtt: None,
             last_pong: None,
+            sync_bytes: ByteCounter::default(),
+            checked_sync_bytes: 0,
             status: None,
             status_due: now,
             status_open: false,
@@ -149,7 +155,14 @@ impl Peer {
 
     fn alive(&self, now: Instant) -> bool {
         let pong = self.last_pong.is_some_and(|at| now - at <= PONG_FRESH);
-        !self.connections.is_empty() && self.status.is_some() && pong
+        let is_pong_delayed = self.last_pong.is_some() && self.is_transferring(now);
+        !self.connections.is_empty() && self.status.is_some() && (pong || is_pong_delayed)
+    }
+
+    fn is_transferring(&self, now: Instant) -> bool {
+        self.connections
+            .iter()
+            .any(|open| open.is_transferring(now))
     }
 }
 
@@ -420,6 +433,33 @@ impl Peers {
             (peer.closed_at, peer.redialled) = (Some(now), false);
         }
         self.disconnected(now, key, id);
+    }
+
+    /// Returns the counter for the bytes of sync answers to and from a peer.
+    pub(crate) fn sync_bytes(&self, key: &PublicKey) -> Option<ByteCounter> {
+        self.map.get(key).map(|peer| peer.sync_bytes.clone())
+    }
+
+    /// Records which peers' sync answers have moved since the last call.
+    pub(crate) fn note_transfers(&mut self, now: Instant) {
+        for peer in self.map.values_mut() {
+            let total = peer.sync_bytes.total();
+            if total == peer.checked_sync_bytes {
+                continue;
+            }
+
+            peer.checked_sync_bytes = total;
+            for open in &mut peer.connections {
+                open.transferred(now);
+            }
+        }
+    }
+
+    /// Returns whether sync answers have lately moved to or from a peer.
+    pub(crate) fn is_transferring(&self, now: Instant, key: &PublicKey) -> bool {
+        self.map
+            .get(key)
+            .is_some_and(|peer| peer.is_transferring(now))
     }
 
     /// Returns the connections without a sign of life. They count as closed from now on: closing a dead one may

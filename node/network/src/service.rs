@@ -169,18 +169,20 @@ impl Service {
             Command::RequestBlocks {
                 peer,
                 request,
+                transfer,
                 reply,
-            } => self.request_blocks(peer, request, reply),
+            } => self.request_blocks(peer, request, transfer, reply),
             Command::RequestStatus { peer, reply } => self.request_status(peer, Some(reply)),
             Command::AskStatuses => {
                 let now = Instant::now();
                 self.parts.peers.ask_all(now);
                 self.ask_due_statuses(now);
             }
-            Command::Blocks { channel, response } => {
-                // An error means that the peer no longer waits.
-                let _ = self.behaviour().sync.send_response(channel, response);
-            }
+            Command::Blocks {
+                peer,
+                channel,
+                response,
+            } => self.send_blocks(&peer, channel, response),
             Command::SetAllowed(list) => self.set_allowed(&list),
             Command::SetOptional(keys) => self.parts.peers.set_optional(&keys),
             Command::SetValidators(keys) => self.parts.peers.set_validators(keys),
@@ -297,6 +299,7 @@ impl Service {
         for key in back {
             self.behaviour().allowed.allow_peer(peer_id(&key));
         }
+        self.parts.peers.note_transfers(now);
         for connection in self.parts.peers.take_overdue(now) {
             tracing::debug!(%connection, "no sign of life; the connection is closed");
             self.parts.swarm.close_connection(connection);

@@ -18,7 +18,7 @@ use libp2p::{
 };
 use socket2::SockRef;
 
-use super::limits::UNACKNOWLEDGED_TIMEOUT;
+use super::limits::{MAX_UNSENT_BYTES, UNACKNOWLEDGED_TIMEOUT};
 
 /// The transport of a node with this key.
 ///
@@ -35,6 +35,9 @@ pub(super) fn transport(
             let socket = SockRef::from(&stream.0);
             if let Err(error) = socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_TIMEOUT)) {
                 tracing::debug!(%error, "no limit for unacknowledged data on a connection");
+            }
+            if let Err(error) = socket.set_tcp_notsent_lowat(MAX_UNSENT_BYTES) {
+                tracing::debug!(%error, "no limit for unsent data on a connection");
             }
             stream
         })

@@ -1,15 +1,18 @@
-//! HTTP requests to one upstream. Each is bounded in time and size.
+//! HTTP requests to one upstream. Each is bounded in size, and by a deadline or a minimum speed.
 
 use std::{fmt, time::Duration};
 
 use alloy_primitives::keccak256;
 use axolotl_common::{Hash, PublicKey};
 use axolotl_gateway::OldEndpoint;
-use axolotl_network::limits::MAX_SYNC_RESPONSE_BYTES;
+use axolotl_network::{
+    limits::{MAX_SYNC_RESPONSE_BYTES, SYNC_STREAM_TIMEOUT},
+    speed::{ByteCounter, MinSpeed, TooSlow},
+};
 use axolotl_rpc::followers::protocol::{self, METHOD, SyncRequest};
 use axolotl_service::{
     basic_auth,
-    http_client::{self, read_body},
+    http_client::{self, read_body_counting},
     rpc_access::TokenFile,
     url_secrets::{self, Secrets},
 };
@@ -40,6 +43,8 @@ pub(super) enum Trouble {
     Unheard,
     #[error("is unreachable: {why}")]
     Unreachable { why: String },
+    #[error("does not answer in time: {0}")]
+    TooSlow(#[from] TooSlow),
     #[error("answers HTTP {status} ({quote:?})")]
     Status { status: StatusCode, quote: String },
     #[error("answers HTTP {0}; FOLLOW needs the JSON-RPC address of a gateway or node")]
@@ -106,6 +111,8 @@ pub(super) struct Endpoint {
     secrets: Secrets,
     /// This follower, by which a gateway chooses its node.
     follower: String,
+    /// Bytes of all answers to sync requests.
+    pub(super) received_bytes: ByteCounter,
 }
 
 impl fmt::Display for Endpoint {
@@ -136,6 +143,7 @@ impl Endpoint {
                 token: settings.token.clone(),
                 secrets: Secrets::of(given),
                 follower: follower.to_owned(),
+                received_bytes: ByteCounter::default(),
             }
         };
         Ok(settings.upstreams.iter().map(endpoint).collect())
@@ -178,6 +186,17 @@ impl Endpoint {
         client: Option<ClientPath>,
         bounds: Bounds,
     ) -> Result<Vec<u8>, Trouble> {
+        self.post_counting(calls, client, bounds, |_| {}).await
+    }
+
+    /// As [`Self::post`], and passes the length of each piece of the body to `count`.
+    async fn post_counting(
+        &self,
+        calls: &Value,
+        client: Option<ClientPath>,
+        bounds: Bounds,
+        count: impl Fn(usize),
+    ) -> Result<Vec<u8>, Trouble> {
         let mut request = self.http.post(&self.url).json(calls).timeout(bounds.time);
         if let Some(authorization) = self.authorization() {
             request = request.header(AUTHORIZATION, authorization);
@@ -190,7 +209,7 @@ impl Endpoint {
         };
         let response = request.send().await.map_err(unreachable)?;
         let status = response.status();
-        let body = read_body(response, bounds.bytes)
+        let body = read_body_counting(response, bounds.bytes, count)
             .await
             .map_err(unreachable)?;
         if status.is_success() {
@@ -239,19 +258,32 @@ impl Endpoint {
         })
     }
 
-    /// Returns the borsh form of the answer to a request.
+    /// Returns the borsh form of the answer to a request. A short answer must arrive within
+    /// `period`, and a long one must keep the floor of speed in each period.
     pub(super) async fn sync_bytes(
         &self,
         request: &SyncRequest,
-        time: Duration,
+        period: Duration,
     ) -> Result<Vec<u8>, Trouble> {
         let call = call(
             1,
             METHOD,
             &json!([protocol::encode(request), self.follower]),
         );
-        let bytes = MAX_SYNC_BYTES;
-        let body = self.post(&call, None, Bounds { time, bytes }).await?;
+        let bounds = Bounds {
+            time: SYNC_STREAM_TIMEOUT,
+            bytes: MAX_SYNC_BYTES,
+        };
+
+        let received = ByteCounter::default();
+        let transfer = self.post_counting(&call, None, bounds, |bytes| {
+            received.add(bytes);
+            self.received_bytes.add(bytes);
+        });
+        let body = MinSpeed::floor(period)
+            .download(self, &received, transfer)
+            .await??;
+
         let response = serde_json::from_slice(&body).map_err(|_| Trouble::Malformed)?;
         let result = self.outcome(response).map_err(Trouble::Refused)?;
         let text: String = serde_json::from_str(result.get()).map_err(|_| Trouble::Malformed)?;
@@ -261,8 +293,8 @@ impl Endpoint {
     pub(super) async fn sync<T: BorshDeserialize>(
         &self,
         request: &SyncRequest,
-        time: Duration,
+        period: Duration,
     ) -> Result<T, Trouble> {
-        borsh::from_slice(&self.sync_bytes(request, time).await?).map_err(|_| Trouble::Malformed)
+        borsh::from_slice(&self.sync_bytes(request, period).await?).map_err(|_| Trouble::Malformed)
     }
 }

@@ -12,13 +12,17 @@ use axolotl_common::Hash;
 use axolotl_engine::sync::SyncMode;
 use axolotl_files::remove_if_there;
 use axolotl_ledger::ChainSpec;
-use axolotl_network::limits::SYNC_TIMEOUT;
+use axolotl_network::{
+    limits::SYNC_TIMEOUT,
+    speed::{MinSpeed, TooSlow},
+};
 use axolotl_rpc::followers::protocol::{GenesisPart, SyncRequest};
 use axolotl_service::telemetry::LogThrottle;
 use axolotl_storage::{
     DataDir,
     genesis_file::{GenesisHead, GenesisSummary, MAX_DOCUMENT_BYTES, read_genesis},
 };
+use borsh::BorshDeserialize;
 use tokio::{
     sync::watch,
     task::{block_in_place, spawn_blocking},
@@ -45,6 +49,8 @@ const MIN_PART_BYTES: usize = 1 << 20;
 enum Miss {
     #[error(transparent)]
     Upstream(#[from] Trouble),
+    #[error("sends the genesis too slowly: {0}")]
+    TooSlow(#[from] TooSlow),
     #[error("has no genesis to give; set GENESIS_FILE, or add another upstream")]
     Absent,
     #[error("has a chain that does not begin below TRUSTED_BLOCK")]
@@ -77,12 +83,16 @@ pub(crate) async fn fetch(
             _ => Ok(head),
         }
     };
+
+    // A slow upstream is given up only if there is another one to ask.
+    let has_choice = follower.upstreams.len() > 1;
+    let mut min_speed = has_choice.then_some(MinSpeed::PREFERRED);
     loop {
         let mut misses = Vec::new();
         for max_bytes in [SMALL_BYTES, MAX_DOCUMENT_BYTES] {
             misses.clear();
             for upstream in follower.upstreams.iter().map(|upstream| &upstream.endpoint) {
-                let whole = document(upstream, download, data.path(), max_bytes).await;
+                let whole = document(upstream, download, data.path(), max_bytes, min_speed).await;
                 let miss = match whole.and_then(provable) {
                     Ok(head) => {
                         block_in_place(|| data.take_genesis(download, &head))?;
@@ -90,7 +100,7 @@ pub(crate) async fn fetch(
                         return Ok(head);
                     }
                     Err(Miss::Absent) if config.sync != SyncMode::Full => {
-                        match summary(upstream)
+                        match summary(upstream, min_speed)
                             .await
                             .and_then(|summary| expected(summary.hash()).map(|()| summary))
                         {
@@ -103,6 +113,11 @@ pub(crate) async fn fetch(
                     Err(miss) => miss,
                 };
                 remove_if_there(download)?;
+
+                // The cause may be this node's own line, over which no upstream would be faster.
+                if matches!(miss, Miss::TooSlow(_)) {
+                    min_speed = min_speed.map(MinSpeed::lowered);
+                }
                 misses.push(format!("{upstream} {miss}"));
             }
         }
@@ -113,18 +128,31 @@ pub(crate) async fn fetch(
     }
 }
 
+/// Sends a request, whose answer must keep `min_speed` if one is given.
+async fn ask<T: BorshDeserialize>(
+    upstream: &Endpoint,
+    request: SyncRequest,
+    min_speed: Option<MinSpeed>,
+) -> Result<T, Miss> {
+    let answer = upstream.sync(&request, SYNC_TIMEOUT);
+    match min_speed {
+        Some(speed) => Ok(speed.enforce(&upstream.received_bytes, answer).await??),
+        None => Ok(answer.await?),
+    }
+}
+
 /// Downloads the whole document to `path`, unless it is longer than `max_bytes`.
 async fn document(
     upstream: &Endpoint,
     path: &Path,
     scratch: &Path,
     max_bytes: u64,
+    min_speed: Option<MinSpeed>,
 ) -> Result<GenesisHead, Miss> {
     let (mut file, mut offset) = (File::create(path)?, 0);
     loop {
-        let part: Option<GenesisPart> = upstream
-            .sync(&SyncRequest::Genesis(offset), SYNC_TIMEOUT)
-            .await?;
+        let part: Option<GenesisPart> =
+            ask(upstream, SyncRequest::Genesis(offset), min_speed).await?;
         let GenesisPart { length, bytes } = part
             .filter(|part| part.length <= max_bytes)
             .ok_or(Miss::Absent)?;
@@ -143,19 +171,16 @@ async fn document(
 }
 
 /// Returns the genesis without its accounts. The hash does not cover its state root; the first block does, which validators signed.
-async fn summary(upstream: &Endpoint) -> Result<GenesisSummary, Miss> {
-    let text: Option<Vec<u8>> = upstream
-        .sync(&SyncRequest::GenesisSummary, SYNC_TIMEOUT)
-        .await?;
+async fn summary(upstream: &Endpoint, min_speed: Option<MinSpeed>) -> Result<GenesisSummary, Miss> {
+    let text: Option<Vec<u8>> = ask(upstream, SyncRequest::GenesisSummary, min_speed).await?;
     let summary: GenesisSummary =
         axolotl_common::json::from_slice(&text.ok_or(Miss::Absent)?).map_err(|_| Miss::Invalid)?;
     let document = summary.check().map_err(|_| Miss::Invalid)?;
     let spec =
         ChainSpec::with_state_root(document, summary.state_root()).map_err(|_| Miss::Invalid)?;
     let height = spec.origin().first_block();
-    let mut blocks: Vec<ServedBlock> = upstream
-        .sync(&SyncRequest::Blocks(height, 1), SYNC_TIMEOUT)
-        .await?;
+    let mut blocks: Vec<ServedBlock> =
+        ask(upstream, SyncRequest::Blocks(height, 1), min_speed).await?;
     let first = blocks.pop().filter(|block| block.proof.height() == height);
     let first = RawBlock::from(first.ok_or(Miss::Invalid)?);
     EpochPrecheck::new(spec)

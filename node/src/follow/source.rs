@@ -13,7 +13,7 @@ use axolotl_chain::{ServedBlock, SnapshotRequest};
 use axolotl_common::{Epoch, Height, PublicKey};
 use axolotl_engine::sync::{ChainDataSource, SourceError, SourceFuture};
 use axolotl_jsonrpc::reasons::BLOCK_NOT_HELD;
-use axolotl_network::{Fault, RequestError, SyncBlock, limits::SYNC_TIMEOUT};
+use axolotl_network::{Fault, RequestError, SyncBlock, limits::SYNC_TIMEOUT, speed::ByteCounter};
 use axolotl_rpc::{
     ErrorKind,
     followers::protocol::{Announcement, SyncRequest},
@@ -27,8 +27,9 @@ use super::{
     endpoint::{Endpoint, Trouble},
 };
 
-/// Requests to one upstream at a time, which bounds the memory of its answers. It serves only half as many at once.
-const MAX_OPEN: usize = 4;
+/// Requests to one upstream at a time, which bounds the memory of its answers: the four parts that
+/// state sync fetches at once, and the request that keeps their state served.
+const MAX_OPEN: usize = 5;
 
 pub(super) struct UpstreamSource {
     follower: Arc<Follower>,
@@ -211,6 +212,10 @@ impl ChainDataSource for UpstreamSource {
                 .filter(|bytes| bytes.first() == Some(&1))
                 .map(|bytes| bytes.slice(1..)))
         })
+    }
+
+    fn received_bytes(&self) -> Option<&ByteCounter> {
+        Some(&self.endpoint().received_bytes)
     }
 
     fn charge(&self, fault: Fault) {

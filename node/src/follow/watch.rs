@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use axolotl_chain::Chain;
 use axolotl_engine::sync::{BlockApplier, ChainDataSources, SyncHandle, UpstreamOffer};
+use axolotl_network::speed::MinSpeed;
 use axolotl_rpc::followers::protocol::{
     Announcement, MAX_NEW_BLOCKS, MAX_TIMELINE_RECORDS, SyncRequest,
 };
@@ -20,7 +21,8 @@ use super::{
     source::{UpstreamSource, sync_block},
 };
 
-/// Time for the primary's answer: its wait of 4 s, and the largest block on a slow line.
+/// Time for the primary's answer, which waits up to 4 s. One with blocks may take longer, while it
+/// keeps arriving.
 const PRIMARY_TIMEOUT: Duration = Duration::from_secs(10);
 const STANDBY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Least interval between requests that brought no block: to the primary, and to any other upstream.
@@ -79,10 +81,22 @@ impl Watch<'_> {
             }
             let (began, before) = (Instant::now(), self.node.chain.head().height());
             let is_primary = self.follower.roster.lock().primary() == self.index;
+            let bytes_before = self.endpoint().received_bytes.total();
             let outcome = tokio::select! {
                 outcome = self.poll(is_primary) => outcome?,
                 () = changed.notified() => continue,
             };
+
+            // On a slow line, an announcement can wait behind the upstream's long answers. Calling
+            // the upstream unavailable would abort those.
+            if let Err(Trouble::TooSlow(too_slow)) = &outcome {
+                let bytes = self.endpoint().received_bytes.total() - bytes_before;
+                let is_line_busy = MinSpeed::floor(too_slow.period).check(bytes).is_ok();
+                if too_slow.is_silence() && is_line_busy {
+                    continue;
+                }
+            }
+
             let head = outcome.as_ref().map(|(announced, _)| announced.height);
             self.follower.roster.lock().note(
                 self.index,
@@ -178,8 +192,13 @@ impl Watch<'_> {
     async fn ask(&self, is_primary: bool) -> Result<Announcement, Trouble> {
         let (chain, head) = (&self.node.chain, self.node.chain.head());
         // The first answer must not wait, or the node would be unready for seconds on an idle chain.
-        let is_heard = self.follower.roster.lock().head_of(self.index).is_ok();
-        let wants_blocks = is_primary && is_heard && !chain.lacks_state();
+        let last_announced = self.follower.roster.lock().head_of(self.index).ok();
+        let is_heard = last_announced.is_some();
+
+        // Blocks that sync is fetching would cross the line twice.
+        let is_left_to_sync =
+            last_announced > Some(head.height()) && self.node.sync.status().borrow().is_syncing;
+        let wants_blocks = is_primary && is_heard && !is_left_to_sync && !chain.lacks_state();
         let request = SyncRequest::Head {
             height: head.height(),
             epoch: head.validators.epoch(),

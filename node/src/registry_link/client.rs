@@ -20,8 +20,9 @@ use axolotl_common::{
     signed_request::RequestSignature,
     tokens::{HEADER_TOKEN, ParseTokenError, Token},
 };
+use axolotl_network::speed::{ByteCounter, MinSpeed};
 use axolotl_service::{
-    http_client::{Trust, read_body, root_cause, trusting},
+    http_client::{Trust, read_body_counting, root_cause, trusting},
     registry_urls::{InvalidUrl, RegistryUrls, Retry, SendError},
     request_id::REQUEST_ID_HEADER,
     user_file,
@@ -342,10 +343,12 @@ impl RegistryClient {
             .urls
             .send(call.retry, READER_TIMEOUT, request)
             .await?;
-        let answer = body(refused(response).await?, MAX_HISTORY_ANSWER_BYTES);
-        tokio::time::timeout(READER_TIMEOUT, answer)
-            .await
-            .map_err(|_| CallError::Late)?
+        body(
+            refused(response).await?,
+            MAX_HISTORY_ANSWER_BYTES,
+            READER_TIMEOUT,
+        )
+        .await
     }
 
     async fn post<T: DeserializeOwned>(&self, call: Call<'_>) -> Result<T, CallError> {
@@ -491,10 +494,9 @@ async fn refused(response: Response) -> Result<Response, CallError> {
     }
     let id = response.headers().get(REQUEST_ID_HEADER);
     let id = id.and_then(|id| id.to_str().ok()).map(str::to_owned);
-    let body = tokio::time::timeout(CALL_TIMEOUT, body(response, 64 << 10)).await;
+    let body = body(response, 64 << 10, CALL_TIMEOUT).await;
     let problem = body
         .ok()
-        .and_then(Result::ok)
         .and_then(|body| json::from_slice::<Problem>(&body).ok());
     let mut problem = problem.unwrap_or_else(|| blank_problem(status));
     if let Some(id) = id.filter(|_| status == StatusCode::INTERNAL_SERVER_ERROR) {
@@ -515,15 +517,25 @@ fn blank_problem(status: StatusCode) -> Problem {
     }
 }
 
-async fn body(response: Response, max_bytes: usize) -> Result<Vec<u8>, CallError> {
-    let body = read_body(response, max_bytes).await;
+/// Reads a body. A short one must arrive within `period`. A long one, such as a genesis, must keep
+/// the floor of speed in each period.
+async fn body(
+    response: Response,
+    max_bytes: usize,
+    period: Duration,
+) -> Result<Vec<u8>, CallError> {
+    let received = ByteCounter::default();
+    let transfer = read_body_counting(response, max_bytes, |bytes| received.add(bytes));
+    let body = MinSpeed::floor(period)
+        .download(&"the registry", &received, transfer)
+        .await
+        .map_err(|_| CallError::Late)?;
     body.map_err(|e| unreachable(&e))?
         .ok_or(CallError::TooLong(max_bytes))
 }
 
 async fn read<T: DeserializeOwned>(response: Response) -> Result<T, CallError> {
-    let body = tokio::time::timeout(CALL_TIMEOUT, body(response, MAX_ANSWER_BYTES)).await;
-    let body = body.map_err(|_| CallError::Late)??;
+    let body = body(response, MAX_ANSWER_BYTES, CALL_TIMEOUT).await?;
     json::from_slice(&body).map_err(|e| CallError::unreadable(&e))
 }
 

@@ -3,13 +3,14 @@
 use std::{path::Path, time::Duration};
 
 use axolotl_common::Hash;
+use axolotl_network::speed::{ByteCounter, MinSpeed};
 use axolotl_storage::genesis_file::{GenesisSummary, MAX_DOCUMENT_BYTES};
-use tokio::{fs::File, io::AsyncWriteExt, time::timeout};
+use tokio::{fs::File, io::AsyncWriteExt};
 
 use super::{Backoff, CallError, RegistryLink};
 
-/// A registry that sends nothing for this long is not waited for.
-const CHUNK_TIMEOUT: Duration = Duration::from_secs(15);
+/// The speed below which a download is given up.
+const MIN_SPEED: MinSpeed = MinSpeed::floor(Duration::from_secs(15));
 
 /// Why there is no genesis.
 #[derive(Debug, thiserror::Error)]
@@ -71,6 +72,19 @@ impl RegistryLink {
 
     /// Writes the registry's genesis to a file, in parts. Whether it is the right one shows when it is read.
     pub(crate) async fn download_genesis(&self, path: &Path) -> Result<(), DownloadError> {
+        let received = ByteCounter::default();
+        let transfer = self.write_genesis(path, &received);
+        MIN_SPEED
+            .download(&"the registry", &received, transfer)
+            .await
+            .map_err(|_| CallError::Late)?
+    }
+
+    async fn write_genesis(
+        &self,
+        path: &Path,
+        received: &ByteCounter,
+    ) -> Result<(), DownloadError> {
         let failed = |source| {
             let path = path.display().to_string();
             DownloadError::File { path, source }
@@ -79,14 +93,14 @@ impl RegistryLink {
         let mut file = File::create(path).await.map_err(failed)?;
         let mut left = MAX_DOCUMENT_BYTES;
         loop {
-            let chunk = timeout(CHUNK_TIMEOUT, response.chunk()).await;
-            let chunk = chunk.map_err(|_| CallError::Late)?;
+            let chunk = response.chunk().await;
             let chunk = chunk.map_err(|error| CallError::Unreachable {
                 detail: error.to_string(),
             })?;
             let Some(chunk) = chunk else {
                 break;
             };
+            received.add(chunk.len());
             let rest = left.checked_sub(chunk.len() as u64);
             left = rest.ok_or(DownloadError::TooLong)?;
             file.write_all(&chunk).await.map_err(failed)?;

@@ -10,10 +10,10 @@ use alloy_primitives::Bytes;
 use axolotl_chain::{Chain, MAX_FAILURE_BLOCKS, SnapshotAnswer, SnapshotRequest, UnverifiedBlock};
 use axolotl_common::Height;
 use axolotl_ledger::failures;
-use axolotl_network::limits::MAX_SYNC_REQUEST_BYTES;
+use axolotl_network::{limits::MAX_SYNC_REQUEST_BYTES, speed::MinSpeed};
 use axolotl_storage::block_log::{decode_receipts, failed_count};
 
-use super::{ChainDataSource, ChainDataSources, SourceError, retry_while_declined};
+use super::{ChainDataSource, ChainDataSources, SourceError, require_speed, retry_while_declined};
 
 const _: () = assert!(MAX_FAILURE_BLOCKS * size_of::<Height>() < MAX_SYNC_REQUEST_BYTES);
 /// Limit on the peers that are asked besides the source of the blocks. Asking all peers could be
@@ -89,12 +89,15 @@ pub(super) async fn fetch(
     // Only an error of the source of the blocks is reported. The other peers are best effort.
     let mut source_result = Ok(());
     for (index, candidate) in candidates.iter().enumerate() {
-        let result = search.request_missing(&**candidate).await;
+        let requests = search.request_missing(&**candidate);
+        if index == source_index {
+            source_result = requests.await;
+        } else {
+            let _ = require_speed(&**candidate, MinSpeed::PREFERRED, requests).await;
+        }
+
         if search.receipts_without_failures.is_empty() {
             return Ok(search.failures_by_height);
-        }
-        if index == source_index {
-            source_result = result;
         }
     }
     source_result?;

@@ -7,6 +7,13 @@
 //! A peer that fails gets a *strike*, and is in *back-off* for a time that doubles with each
 //! strike. During its back-off, a peer gets no requests, and does not count towards the target.
 //!
+//! A request has no deadline here: it fails only if its answer [stops
+//! moving](axolotl_network::speed). A long wait may be due to the peer or to this node's own line,
+//! and only a comparison tells which. So if the lowest range is overdue, it is *hedged*: requested
+//! from a second peer too, for half as long as the first peer has had. The first answer wins. A
+//! slow peer thus delays the node by a small multiple of what a fast one needs, while on a slow
+//! line hedges run for a third of the time at most.
+//!
 //! The machine is pure: it has no clock, randomness or I/O. `now` is the time since sync started.
 
 use std::{
@@ -32,12 +39,19 @@ pub(crate) const MAX_RANGES: usize = 16;
 pub(crate) const MAX_OPEN_REQUESTS_PER_PEER: usize = 2;
 /// Limit on the size of the blocks that wait to be applied. An unanswered request counts as an
 /// answer of the maximum size. At the limit, only the range that is to be applied next is
-/// requested.
+/// requested. The answer to a hedge comes on top.
 pub(crate) const MAX_BUFFERED_BYTES: usize = 56 << 20;
 /// Limit on the peers that are tracked. Further peers are ignored.
 pub(crate) const MAX_PEERS: usize = 256;
-/// Timeout of a request, after which its range is requested from another peer.
-pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(6);
+/// Age at which a request is overdue. Its range may then be hedged, and its peer is asked for fewer
+/// blocks next time.
+pub(crate) const OVERDUE_AGE: Duration = Duration::from_secs(6);
+/// A peer that answers within this time is asked for twice as many blocks next time, which is still
+/// not overdue.
+const QUICK_ANSWER_TIME: Duration = Duration::from_secs(2);
+/// Time for which a peer that has lost against a hedge is passed over for faster ones. Each of its
+/// requests could delay the node by another [`OVERDUE_AGE`].
+const SLOW_PEER_TTL: Duration = Duration::from_secs(60);
 /// Back-off after a peer's first strike. It doubles with each further strike.
 pub(crate) const MIN_BACKOFF: Duration = Duration::from_millis(200);
 /// Longest back-off of a peer.
@@ -73,10 +87,14 @@ pub(crate) type RequestId = u64;
 /// An input of the state machine.
 #[derive(Debug)]
 pub(crate) enum SyncInput {
-    /// A peer reports the height of its chain.
-    PeerHeight(PublicKey, Height),
-    /// A connected peer reports the height of the oldest block that it holds.
-    PeerOldestBlock(PublicKey, Height),
+    /// A peer reports which blocks it holds.
+    PeerStatus {
+        peer: PublicKey,
+        /// Height of its chain.
+        height: Height,
+        /// Height of its oldest block.
+        oldest: Height,
+    },
     /// A peer is no longer connected.
     PeerDisconnected(PublicKey),
     /// A request was answered with these blocks.
@@ -103,7 +121,7 @@ pub(crate) enum SyncInput {
 /// An action that the runner must perform.
 #[derive(Debug, PartialEq)]
 pub(crate) enum SyncAction {
-    /// Request blocks from a peer.
+    /// Request blocks from a peer, for as long as [`SyncMachine::awaits_answer`] holds.
     Request {
         /// The ID to pass back in [`SyncInput::Answer`] or [`SyncInput::RequestFailed`].
         id: RequestId,
@@ -127,31 +145,95 @@ pub(crate) enum SyncAction {
 }
 
 /// What block sync knows about a connected peer.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct SyncPeer {
     /// Height of the oldest block that the peer holds.
     oldest_height: u64,
     /// Height of the peer's chain according to its status. Nothing proves this height.
     reported_height: u64,
-    /// Number of requests that the peer has yet to answer.
+    /// Number of requests that the peer has yet to answer, without a hedge.
     open_requests: usize,
+    /// Limit on the blocks that one request asks of the peer.
+    max_request_blocks: u64,
     /// Number of the peer's failures. Each of its batches that proves valid removes one.
     strikes: u32,
     backoff_until: Duration,
+    /// The peer counts as slow until then, because it has lost against a hedge.
+    slow_until: Duration,
 }
 
 impl SyncPeer {
+    fn new() -> Self {
+        Self {
+            oldest_height: 0,
+            reported_height: 0,
+            open_requests: 0,
+            max_request_blocks: MAX_RANGE_BLOCKS,
+            strikes: 0,
+            backoff_until: Duration::ZERO,
+            slow_until: Duration::ZERO,
+        }
+    }
+
+    /// Sizes the next requests by one that has ended after `duration`, and concerned `block_count`
+    /// blocks. Short requests keep the tip moving on a slow line, and release 0.6 breaks off an
+    /// answer that takes 12 s.
+    fn resize_requests(&mut self, duration: Duration, block_count: u64) {
+        if duration >= OVERDUE_AGE {
+            let halved = (block_count / 2).max(1);
+            self.max_request_blocks = self.max_request_blocks.min(halved);
+        } else if duration < QUICK_ANSWER_TIME {
+            self.max_request_blocks = MAX_RANGE_BLOCKS.min(2 * self.max_request_blocks);
+        }
+    }
+
     fn is_in_backoff(&self, now: Duration) -> bool {
         now < self.backoff_until
     }
 
+    /// Returns whether the peer has the block at `height`, and is not in back-off.
+    fn offers(&self, now: Duration, height: u64) -> bool {
+        let has_block = (self.oldest_height..=self.reported_height).contains(&height);
+        has_block && !self.is_in_backoff(now)
+    }
+
     /// Returns whether the peer can be sent a request now for blocks from `first_height` on.
     fn can_serve(&self, now: Duration, first_height: u64) -> bool {
-        let has_first_block = (self.oldest_height..=self.reported_height).contains(&first_height);
-        has_first_block
-            && self.open_requests < MAX_OPEN_REQUESTS_PER_PEER
-            && !self.is_in_backoff(now)
+        self.offers(now, first_height) && self.open_requests < MAX_OPEN_REQUESTS_PER_PEER
     }
+}
+
+/// A request whose answer is outstanding.
+#[derive(Clone, Copy, Debug)]
+struct OpenRequest {
+    id: RequestId,
+    peer: PublicKey,
+    block_count: u64,
+    sent_at: Duration,
+}
+
+impl OpenRequest {
+    fn to_action(self, first_height: u64) -> SyncAction {
+        SyncAction::Request {
+            id: self.id,
+            peer: self.peer,
+            from: Height(first_height),
+            count: self.block_count as u32,
+        }
+    }
+}
+
+/// The hedges of an overdue request.
+#[derive(Debug)]
+struct Hedging {
+    /// The overdue request.
+    original: OpenRequest,
+    /// The hedge that is open, if any.
+    hedge: Option<OpenRequest>,
+    /// The peers that have had a hedge, which take turns. At most [`MAX_PEERS`].
+    tried_peers: BTreeSet<PublicKey>,
+    /// The next hedge does not start before this time.
+    not_before: Duration,
 }
 
 /// How far the fetching of a range has progressed.
@@ -160,11 +242,7 @@ enum RangeStage {
     /// The range has yet to be requested, if possible from a peer that is not in this set.
     Unrequested(BTreeSet<PublicKey>),
     /// The range was requested, and the answer is outstanding.
-    Requested {
-        id: RequestId,
-        peer: PublicKey,
-        deadline: Duration,
-    },
+    Requested(OpenRequest),
     /// The blocks have arrived, and wait to be applied.
     Received {
         peer: PublicKey,
@@ -195,6 +273,8 @@ pub(crate) struct SyncMachine {
     peers: BTreeMap<PublicKey, SyncPeer>,
     /// The ranges by their first height. They neither overlap nor leave gaps.
     ranges: BTreeMap<u64, SyncRange>,
+    /// Set while the request for the lowest range is overdue.
+    hedging: Option<Hedging>,
     /// The peer that sent the batch that is being applied, and the last height of that batch.
     batch_being_applied: Option<(PublicKey, u64)>,
     /// Highest height of which consensus has seen an authenticated message.
@@ -229,6 +309,7 @@ impl SyncMachine {
             tip_advanced_at: Duration::ZERO,
             peers: BTreeMap::new(),
             ranges: BTreeMap::new(),
+            hedging: None,
             batch_being_applied: None,
             highest_height_seen: 0,
             statuses_requested_at: None,
@@ -283,12 +364,11 @@ impl SyncMachine {
     pub(crate) fn step(&mut self, now: Duration, input: SyncInput) -> Vec<SyncAction> {
         let mut actions = Vec::new();
         match input {
-            SyncInput::PeerHeight(key, height) => self.on_peer_height(key, height.0),
-            SyncInput::PeerOldestBlock(key, height) => {
-                if let Some(peer) = self.peers.get_mut(&key) {
-                    peer.oldest_height = height.0;
-                }
-            }
+            SyncInput::PeerStatus {
+                peer,
+                height,
+                oldest,
+            } => self.on_peer_status(peer, height, oldest),
             SyncInput::PeerDisconnected(key) => self.on_peer_disconnected(&key),
             SyncInput::Answer(id, blocks) => self.on_answer(now, id, blocks, &mut actions),
             SyncInput::RequestFailed(id) => self.on_request_failed(now, id),
@@ -303,7 +383,7 @@ impl SyncMachine {
             SyncInput::LaterHeightSeen(height) => {
                 self.highest_height_seen = self.highest_height_seen.max(height.0);
             }
-            SyncInput::Tick => self.expire_requests(now),
+            SyncInput::Tick => {}
         }
 
         // Whatever the input was, derive the next actions from the new state.
@@ -313,8 +393,15 @@ impl SyncMachine {
         self.start_state_sync_if_due(now, &mut actions);
         self.plan_ranges(now);
         self.request_ranges(now, &mut actions);
+        self.hedge_overdue_request(now, &mut actions);
         self.apply_next_batch(&mut actions);
         actions
+    }
+
+    /// Returns whether the answer to a request is still of use.
+    pub(crate) fn awaits_answer(&self, id: RequestId) -> bool {
+        let hedge = self.hedging.as_ref().and_then(|hedging| hedging.hedge);
+        self.find_request(id).is_some() || hedge.is_some_and(|hedge| hedge.id == id)
     }
 
     /// Returns whether no block is missing or being fetched, so that a tick would change nothing.
@@ -370,44 +457,60 @@ impl SyncMachine {
         now.saturating_sub(self.tip_advanced_at)
     }
 
-    fn on_peer_height(&mut self, key: PublicKey, height: u64) {
-        if let Some(peer) = self.peers.get_mut(&key) {
-            peer.reported_height = height;
-        } else if self.peers.len() < MAX_PEERS {
-            let peer = SyncPeer {
-                reported_height: height,
-                ..SyncPeer::default()
-            };
-            self.peers.insert(key, peer);
+    fn on_peer_status(&mut self, key: PublicKey, height: Height, oldest: Height) {
+        if self.peers.len() >= MAX_PEERS && !self.peers.contains_key(&key) {
+            return;
         }
+
+        let peer = self.peers.entry(key).or_insert_with(SyncPeer::new);
+        peer.reported_height = height.0;
+        peer.oldest_height = oldest.0;
     }
 
     /// Forgets a peer. The ranges that it has not answered are requested from other peers.
     fn on_peer_disconnected(&mut self, key: &PublicKey) {
         self.peers.remove(key);
         for range in self.ranges.values_mut() {
-            if matches!(&range.stage, RangeStage::Requested { peer, .. } if peer == key) {
+            if matches!(&range.stage, RangeStage::Requested(request) if request.peer == *key) {
                 range.stage = RangeStage::Unrequested(BTreeSet::new());
             }
         }
+        if let Some(hedging) = &mut self.hedging {
+            hedging.hedge.take_if(|hedge| hedge.peer == *key);
+        }
     }
 
-    /// Ends an open request, and marks its range to be requested again, preferably from another
-    /// peer. Returns the first height of the range and the peer that was asked, or `None` if the
-    /// request is no longer open.
-    fn close_request(&mut self, request_id: RequestId) -> Option<(u64, PublicKey)> {
-        let (first_height, range) = self.ranges.iter_mut().find(
-            |(_, range)| matches!(&range.stage, RangeStage::Requested { id, .. } if *id == request_id),
-        )?;
-        let RangeStage::Requested { peer: key, .. } = range.stage else {
-            return None;
+    /// Returns an open request that is not a hedge, with the first height of its range.
+    fn find_request(&self, id: RequestId) -> Option<(u64, OpenRequest)> {
+        self.ranges
+            .iter()
+            .find_map(|(first_height, range)| match range.stage {
+                RangeStage::Requested(request) if request.id == id => {
+                    Some((*first_height, request))
+                }
+                _ => None,
+            })
+    }
+
+    /// Ends the open request of a range, and marks the range to be requested again, preferably from
+    /// another peer.
+    fn close_request(&mut self, first_height: u64) {
+        let Some(range) = self.ranges.get_mut(&first_height) else {
+            return;
+        };
+        let RangeStage::Requested(request) = range.stage else {
+            return;
         };
 
-        range.stage = RangeStage::Unrequested(BTreeSet::from([key]));
-        if let Some(peer) = self.peers.get_mut(&key) {
+        range.stage = RangeStage::Unrequested(BTreeSet::from([request.peer]));
+        if let Some(peer) = self.peers.get_mut(&request.peer) {
             peer.open_requests = peer.open_requests.saturating_sub(1);
         }
-        Some((*first_height, key))
+    }
+
+    /// Ends the open hedge and returns it, if it has this ID.
+    fn take_hedge(&mut self, id: RequestId) -> Option<OpenRequest> {
+        self.hedging.as_mut()?.hedge.take_if(|hedge| hedge.id == id)
     }
 
     /// Gives a peer that has failed a strike, and starts its back-off.
@@ -428,9 +531,20 @@ impl SyncMachine {
         blocks: Vec<SyncBlock>,
         actions: &mut Vec<SyncAction>,
     ) {
-        let Some((first_height, sender)) = self.close_request(id) else {
+        let hedge = self.take_hedge(id);
+        let original_id = match (hedge, &self.hedging) {
+            (Some(_), Some(hedging)) => hedging.original.id,
+            _ => id,
+        };
+        let Some((first_height, request)) = self.find_request(original_id) else {
             return;
         };
+
+        // A useless answer to a hedge must not end the original request.
+        let sender = hedge.map_or(request.peer, |hedge| hedge.peer);
+        if hedge.is_none() {
+            self.close_request(first_height);
+        }
         let last_requested = self
             .ranges
             .get(&first_height)
@@ -457,6 +571,16 @@ impl SyncMachine {
             return;
         }
 
+        // The hedge has won, so the first peer is the cause of the wait.
+        if hedge.is_some() {
+            self.close_request(first_height);
+            self.back_off(now, &request.peer);
+            if let Some(peer) = self.peers.get_mut(&request.peer) {
+                peer.slow_until = now + SLOW_PEER_TTL;
+            }
+        }
+        self.resize_requests(now, hedge.unwrap_or(request), block_count);
+
         let last_received = first_height + block_count - 1;
         let received = SyncRange {
             last_height: last_received,
@@ -480,8 +604,22 @@ impl SyncMachine {
     }
 
     fn on_request_failed(&mut self, now: Duration, id: RequestId) {
-        if let Some((_, key)) = self.close_request(id) {
-            self.back_off(now, &key);
+        if let Some(hedge) = self.take_hedge(id) {
+            self.back_off(now, &hedge.peer);
+        } else if let Some((first_height, request)) = self.find_request(id) {
+            self.close_request(first_height);
+            self.back_off(now, &request.peer);
+
+            // A quick failure says nothing about the speed of the line.
+            if now - request.sent_at >= OVERDUE_AGE {
+                self.resize_requests(now, request, request.block_count);
+            }
+        }
+    }
+
+    fn resize_requests(&mut self, now: Duration, request: OpenRequest, block_count: u64) {
+        if let Some(peer) = self.peers.get_mut(&request.peer) {
+            peer.resize_requests(now - request.sent_at, block_count);
         }
     }
 
@@ -544,23 +682,6 @@ impl SyncMachine {
         }
     }
 
-    /// Treats the requests that are past their deadline as failed.
-    fn expire_requests(&mut self, now: Duration) {
-        let expired_ids: Vec<RequestId> = self
-            .ranges
-            .values()
-            .filter_map(|range| match range.stage {
-                RangeStage::Requested { id, deadline, .. } if deadline <= now => Some(id),
-                _ => None,
-            })
-            .collect();
-
-        // The peers are not charged here. The network charges them after its own, longer timeout.
-        for id in expired_ids {
-            self.on_request_failed(now, id);
-        }
-    }
-
     /// Removes from the ranges the blocks that the chain already holds.
     ///
     /// The batch that is being applied needs no trimming: it is no longer among the ranges, which
@@ -575,8 +696,8 @@ impl SyncMachine {
 
             // The chain holds the whole range. Drop the range, and its request if one is open.
             if last_height <= self.tip {
-                if let RangeStage::Requested { peer: key, .. } = entry.remove().stage
-                    && let Some(peer) = self.peers.get_mut(&key)
+                if let RangeStage::Requested(request) = entry.remove().stage
+                    && let Some(peer) = self.peers.get_mut(&request.peer)
                 {
                     peer.open_requests = peer.open_requests.saturating_sub(1);
                 }
@@ -587,7 +708,7 @@ impl SyncMachine {
             match &mut entry.get_mut().stage {
                 RangeStage::Unrequested(_) => {}
                 // The answer will start at the requested height, so trim only once it has arrived.
-                RangeStage::Requested { .. } => break,
+                RangeStage::Requested(_) => break,
                 RangeStage::Received {
                     blocks, bytes, gas, ..
                 } => {
@@ -784,11 +905,12 @@ impl SyncMachine {
             }
 
             // Ask a peer that has already failed with this range only if no other can serve it.
+            let slow_peers = peers_to_pass_over(&self.peers, now, first_height);
             let best_peer_except = |excluded: &BTreeSet<PublicKey>| {
                 best_peer(&self.peers, excluded, now, first_height, range.last_height)
             };
-            let Some(key) =
-                best_peer_except(peers_to_avoid).or_else(|| best_peer_except(&BTreeSet::new()))
+            let Some(key) = best_peer_except(&(peers_to_avoid | &slow_peers))
+                .or_else(|| best_peer_except(&slow_peers))
             else {
                 continue;
             };
@@ -798,20 +920,86 @@ impl SyncMachine {
             peer.open_requests += 1;
             buffered_bytes += MAX_SYNC_RESPONSE_BYTES;
 
-            let id = self.next_request_id;
-            self.next_request_id += 1;
-            actions.push(SyncAction::Request {
-                id,
+            let request = OpenRequest {
+                id: self.next_request_id,
                 peer: key,
-                from: Height(first_height),
-                count: (range.last_height - first_height + 1) as u32,
-            });
-            range.stage = RangeStage::Requested {
-                id,
-                peer: key,
-                deadline: now + ANSWER_TIMEOUT,
+                block_count: peer
+                    .max_request_blocks
+                    .min(range.last_height - first_height + 1),
+                sent_at: now,
             };
+            self.next_request_id += 1;
+            actions.push(request.to_action(first_height));
+            range.stage = RangeStage::Requested(request);
         }
+    }
+
+    /// Requests the lowest range from a second peer if its request is overdue, and ends a hedge
+    /// that has had its time.
+    fn hedge_overdue_request(&mut self, now: Duration, actions: &mut Vec<SyncAction>) {
+        let overdue = self
+            .ranges
+            .first_key_value()
+            .and_then(|(first_height, range)| match range.stage {
+                RangeStage::Requested(request) if now - request.sent_at >= OVERDUE_AGE => {
+                    Some((*first_height, request))
+                }
+                _ => None,
+            });
+        let Some((first_height, original)) = overdue else {
+            self.hedging = None;
+            return;
+        };
+
+        self.hedging
+            .take_if(|hedging| hedging.original.id != original.id);
+        let hedging = self.hedging.get_or_insert_with(|| Hedging {
+            original,
+            hedge: None,
+            tried_peers: BTreeSet::new(),
+            not_before: now,
+        });
+
+        // A hedge that has run out is no fault of its peer: the line may be the cause. Leave the
+        // line to the original request until that is twice as old.
+        let has_run_out = |hedge: &mut OpenRequest| {
+            let head_start = hedge.sent_at - original.sent_at;
+            now - hedge.sent_at >= head_start / 2
+        };
+        if hedging.hedge.take_if(has_run_out).is_some() {
+            hedging.not_before = now + (now - original.sent_at);
+        }
+        if hedging.hedge.is_some() || now < hedging.not_before {
+            return;
+        }
+
+        // The other peers take turns, and start over when all have had theirs.
+        let last_height = first_height + original.block_count - 1;
+        let best_peer_except = |excluded: &BTreeSet<PublicKey>| {
+            best_peer(&self.peers, excluded, now, first_height, last_height)
+        };
+        hedging.tried_peers.insert(original.peer);
+        if best_peer_except(&hedging.tried_peers).is_none()
+            || hedging.tried_peers.len() >= MAX_PEERS
+        {
+            hedging.tried_peers = BTreeSet::from([original.peer]);
+        }
+        let Some(key) = best_peer_except(&hedging.tried_peers) else {
+            return;
+        };
+
+        // Ask for as many blocks as the first peer was asked for. With fewer, the hedge could win
+        // on a slow line, and waste most of the original answer.
+        let hedge = OpenRequest {
+            id: self.next_request_id,
+            peer: key,
+            block_count: original.block_count,
+            sent_at: now,
+        };
+        self.next_request_id += 1;
+        hedging.tried_peers.insert(key);
+        hedging.hedge = Some(hedge);
+        actions.push(hedge.to_action(first_height));
     }
 
     /// Starts to apply the lowest range, if it has arrived and no other batch is being applied.
@@ -843,7 +1031,7 @@ impl SyncMachine {
             .values()
             .map(|range| match range.stage {
                 RangeStage::Unrequested(_) => 0,
-                RangeStage::Requested { .. } => MAX_SYNC_RESPONSE_BYTES,
+                RangeStage::Requested(_) => MAX_SYNC_RESPONSE_BYTES,
                 RangeStage::Received { bytes, .. } => bytes,
             })
             .sum()
@@ -859,6 +1047,24 @@ impl SyncMachine {
             })
             .fold(0, u64::saturating_add)
     }
+}
+
+/// Returns the peers that count as slow, unless no other peer offers the block at `height`.
+fn peers_to_pass_over(
+    peers: &BTreeMap<PublicKey, SyncPeer>,
+    now: Duration,
+    height: u64,
+) -> BTreeSet<PublicKey> {
+    let is_slow = |peer: &SyncPeer| now < peer.slow_until;
+    let has_faster_peer = peers
+        .values()
+        .any(|peer| !is_slow(peer) && peer.offers(now, height));
+
+    peers
+        .iter()
+        .filter(|(_, peer)| has_faster_peer && is_slow(peer))
+        .map(|(key, _)| *key)
+        .collect()
 }
 
 /// Returns the best peer to ask for a range. Peers that have the whole range are preferred, then

@@ -21,6 +21,8 @@
 //! - If a peer does not deliver the blocks that it reports, it is charged and the blocks are
 //!   requested from another peer. The peer gets no requests during a back-off that grows with each
 //!   failure. A peer that sends invalid blocks is charged too.
+//! - A request has no deadline, only a [minimum speed](axolotl_network::speed). If the next blocks
+//!   are overdue, another peer is asked for them too, and the faster one wins.
 //! - A node that has caught up takes part in consensus, and is occasionally one block behind its
 //!   fastest peers. It fetches blocks only if it is several blocks behind, or if its tip has not
 //!   advanced for a moment.
@@ -47,7 +49,7 @@ pub use runner::{
 pub(crate) use sources::into_source_future;
 pub use sources::{
     ChainDataSource, ChainDataSources, SourceError, SourceFuture, SourceWithBlocks, UpstreamOffer,
-    retry_while_declined,
+    require_speed, retry_while_declined,
 };
 pub use state_sync::{StateSyncer, SyncMode, SyncRole, serve as serve_snapshot};
 pub use status::SyncStatus;

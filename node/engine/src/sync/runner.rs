@@ -2,7 +2,7 @@
 //! sends events to that task and serves the requests of peers.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -14,10 +14,11 @@ use axolotl_ledger::snapshot::Progress;
 use axolotl_network::{
     BlocksReply, SyncBlock,
     limits::{MAX_SYNC_BLOCKS, SYNC_ANSWER_TARGET_BYTES},
+    speed::MinSpeed,
 };
 use tokio::{
     sync::{Semaphore, mpsc, watch},
-    task::{JoinError, JoinHandle, JoinSet},
+    task::{AbortHandle, JoinError, JoinHandle, JoinSet},
     time::MissedTickBehavior,
 };
 use tokio_util::sync::CancellationToken;
@@ -144,10 +145,11 @@ impl SyncHandle {
     /// Reports the height of a peer's chain and its oldest block, as given in its status.
     pub fn report_peer_heights(&self, peer: PublicKey, height: Height, oldest: Height) {
         // If the queue is full, the heights can be dropped: the peer's next status repeats them.
-        let _ = self.inputs.try_send(SyncInput::PeerHeight(peer, height));
-        let _ = self
-            .inputs
-            .try_send(SyncInput::PeerOldestBlock(peer, oldest));
+        let _ = self.inputs.try_send(SyncInput::PeerStatus {
+            peer,
+            height,
+            oldest,
+        });
     }
 
     /// Reports that a peer is no longer connected.
@@ -320,8 +322,10 @@ pub fn start(
         state_syncer,
         state_sync_task: JoinSet::new(),
         state_sync_progress: watch::Sender::new(None),
+        state_sync_speed: MinSpeed::PREFERRED,
         started_at: Instant::now(),
         block_requests: JoinSet::new(),
+        open_requests: BTreeMap::new(),
         apply_task: JoinSet::new(),
         status_requests: JoinSet::new(),
         status: status_sender,
@@ -360,10 +364,14 @@ struct SyncRunner {
     state_sync_task: JoinSet<StateSyncOutcome>,
     /// Progress of state sync, while it is running.
     state_sync_progress: watch::Sender<Option<Progress>>,
+    /// The speed that the next state sync demands of its peers.
+    state_sync_speed: MinSpeed,
     /// The instant from which the state machine's time is counted.
     started_at: Instant,
     /// Bounded by the number of ranges in the state machine.
     block_requests: JoinSet<BlockRequestOutcome>,
+    /// The tasks of `block_requests` whose answers the state machine awaits.
+    open_requests: BTreeMap<RequestId, AbortHandle>,
     /// Holds at most one task.
     apply_task: JoinSet<Result<Height, ApplyError>>,
     /// Holds at most [`MAX_PEERS`] tasks.
@@ -401,12 +409,16 @@ impl SyncRunner {
                         tracing::debug!(%error, "a sync request has no answer");
                         SyncInput::RequestFailed(id)
                     }
+                    Err(error) if error.is_cancelled() => continue,
                     Err(error) => return Err(FatalSyncError::Panic(error)),
                 },
                 // A requested status arrives through `inputs`, so the task has no result.
                 Some(_) = self.status_requests.join_next() => continue,
                 Some(joined) = self.state_sync_task.join_next() => match joined {
-                    Ok(outcome) => SyncInput::StateSyncEnded(outcome),
+                    Ok(outcome) => {
+                        self.adjust_state_sync_speed(&outcome);
+                        SyncInput::StateSyncEnded(outcome)
+                    }
                     Err(error) => return Err(FatalSyncError::Panic(error)),
                 },
                 Ok(()) = committed.changed() => SyncInput::Committed(*committed.borrow_and_update()),
@@ -442,7 +454,30 @@ impl SyncRunner {
         for action in self.machine.step(now, input) {
             self.perform(action);
         }
+        self.abort_obsolete_requests();
         self.publish_status(now);
+    }
+
+    /// Ends the requests that the state machine has given up. Their answers would take a share of
+    /// the line from the others.
+    fn abort_obsolete_requests(&mut self) {
+        self.open_requests.retain(|id, task| {
+            let is_awaited = self.machine.awaits_answer(*id);
+            if !is_awaited {
+                task.abort();
+            }
+            is_awaited
+        });
+    }
+
+    /// Keeps a lowered speed until a state has arrived. Otherwise a node behind a slow line would
+    /// give up its only peer at the same speed again and again.
+    fn adjust_state_sync_speed(&mut self, outcome: &StateSyncOutcome) {
+        if outcome.new_tip.is_some() {
+            self.state_sync_speed = MinSpeed::PREFERRED;
+        } else if let Some(speed) = outcome.lowered_speed {
+            self.state_sync_speed = speed;
+        }
     }
 
     fn perform(&mut self, action: SyncAction) {
@@ -454,8 +489,9 @@ impl SyncRunner {
                 count,
             } => {
                 let source = self.sources.peer(peer);
-                self.block_requests
-                    .spawn(async move { (id, source.blocks(from, count).await) });
+                let request = async move { (id, source.blocks(from, count).await) };
+                self.open_requests
+                    .insert(id, self.block_requests.spawn(request));
             }
             SyncAction::Apply(blocks) => {
                 let applier = self.applier.clone();
@@ -467,8 +503,14 @@ impl SyncRunner {
                     let sources = self.sources.clone();
                     let progress = self.state_sync_progress.clone();
                     let horizon = self.machine.retention_horizon();
-                    let state_sync =
-                        syncer.run(sources, peers, horizon, progress, self.shutdown.clone());
+                    let state_sync = syncer.run(
+                        sources,
+                        peers,
+                        horizon,
+                        self.state_sync_speed,
+                        progress,
+                        self.shutdown.clone(),
+                    );
                     self.state_sync_task.spawn(state_sync);
                 }
             }

@@ -7,7 +7,10 @@ use std::{collections::BTreeMap, fmt, pin::Pin, sync::Arc, time::Duration};
 
 use alloy_primitives::Bytes;
 use axolotl_common::{BlockRanges, Epoch, Height, PublicKey};
-use axolotl_network::{Fault, Network, RequestError, SyncBlock};
+use axolotl_network::{
+    Fault, Network, RequestError, SyncBlock,
+    speed::{ByteCounter, MinSpeed, TooSlow},
+};
 use tokio::sync::watch;
 
 /// Limit on the attempts at a request that a peer declines. They take two seconds, after which
@@ -62,6 +65,27 @@ pub trait ChainDataSource: fmt::Display + Send + Sync {
 
     /// Reports a wrong answer, which may get the source banned.
     fn charge(&self, _fault: Fault) {}
+
+    /// Returns the counter of the bytes that arrive from the source, if they are counted.
+    fn received_bytes(&self) -> Option<&ByteCounter> {
+        None
+    }
+}
+
+/// Runs requests to a source for as long as the source keeps a speed, so that the caller can turn
+/// to another source in time.
+///
+/// # Errors
+/// If the source is slower. The requests are then dropped.
+pub async fn require_speed<T>(
+    source: &dyn ChainDataSource,
+    speed: MinSpeed,
+    requests: impl Future<Output = T>,
+) -> Result<T, TooSlow> {
+    match source.received_bytes() {
+        Some(counter) => speed.enforce(counter, requests).await,
+        None => Ok(requests.await),
+    }
 }
 
 /// A source, with the blocks that it offers.
@@ -120,8 +144,12 @@ impl ChainDataSources {
             return Arc::clone(&upstream.source);
         }
 
-        let network = self.network.clone();
-        Arc::new(PeerSource { network, key })
+        let received_bytes = ByteCounter::default();
+        Arc::new(PeerSource {
+            network: self.network.counting_answers(received_bytes.clone()),
+            key,
+            received_bytes,
+        })
     }
 
     /// Returns the sources that are available now: peers, then upstreams, then stored history.
@@ -207,6 +235,7 @@ impl ChainDataSources {
 struct PeerSource {
     network: Network,
     key: PublicKey,
+    received_bytes: ByteCounter,
 }
 
 impl fmt::Display for PeerSource {
@@ -250,6 +279,10 @@ impl ChainDataSource for PeerSource {
 
     fn charge(&self, fault: Fault) {
         self.network.report(self.key, fault);
+    }
+
+    fn received_bytes(&self) -> Option<&ByteCounter> {
+        Some(&self.received_bytes)
     }
 }
 

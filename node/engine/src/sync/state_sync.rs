@@ -18,6 +18,7 @@ mod session;
 
 use std::{
     cmp::Reverse,
+    convert::Infallible,
     fmt,
     time::{Duration, Instant},
 };
@@ -32,12 +33,16 @@ use axolotl_ledger::{
     read_header,
     snapshot::{PartCheck, Progress, VerifiedPart},
 };
-use axolotl_network::{Fault, limits::MAX_SYNC_BLOCKS};
+use axolotl_network::{
+    Fault,
+    limits::MAX_SYNC_BLOCKS,
+    speed::{MinSpeed, TooSlow},
+};
 use borsh::BorshDeserialize;
 use tokio::{
     sync::watch,
     task::{JoinError, JoinSet},
-    time::timeout,
+    time::{sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -51,13 +56,9 @@ const MAX_PARTS_IN_FLIGHT: usize = 4;
 /// Time for which a restarted node waits for the peer of its interrupted download to connect.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Lowest acceptable speed of a peer, in bytes per second: a tenth of the upload speed of a slow
-/// home connection. At this speed a gigabyte takes hours, while other peers could send it in
-/// minutes.
-const MIN_BYTES_PER_SECOND: u64 = 64 << 10;
-/// Period over which a peer's speed is measured. It is longer than any single answer takes, and
-/// longer than a busy peer declines requests.
-const SPEED_PERIOD: Duration = Duration::from_secs(30);
+/// Interval at which a peer is reminded of its served block while no part arrives. The peer drops
+/// a state a minute after the last request, and parts can take longer on a slow line.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(20);
 
 /// Decides when a node uses state sync instead of executing the blocks that it lacks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -143,7 +144,7 @@ enum StateSyncAttemptError {
     /// This node is shutting down.
     ShuttingDown,
     /// The peer sends the state too slowly.
-    PeerTooSlow,
+    PeerTooSlow(TooSlow),
     /// An answer does not decode, or is of the wrong kind.
     MalformedAnswer,
     /// An answer failed verification, or this node's disk failed.
@@ -173,9 +174,7 @@ impl fmt::Display for StateSyncAttemptError {
                 f.write_str("its first block does not follow the genesis that this node knows")
             }
             Self::ShuttingDown => f.write_str("this node is shutting down"),
-            Self::PeerTooSlow => {
-                write!(f, "it sends less than {} KiB/s", MIN_BYTES_PER_SECOND >> 10)
-            }
+            Self::PeerTooSlow(error) => error.fmt(f),
             Self::MalformedAnswer => f.write_str("its response is malformed"),
             Self::VerificationOrStorage(error) => error.fmt(f),
             Self::Panic(error) => error.fmt(f),
@@ -186,6 +185,12 @@ impl fmt::Display for StateSyncAttemptError {
 impl From<StateSyncFault> for StateSyncAttemptError {
     fn from(fault: StateSyncFault) -> Self {
         Self::VerificationOrStorage(fault)
+    }
+}
+
+impl From<TooSlow> for StateSyncAttemptError {
+    fn from(error: TooSlow) -> Self {
+        Self::PeerTooSlow(error)
     }
 }
 
@@ -208,7 +213,7 @@ impl StateSyncAttemptError {
     /// Returns whether sync should avoid the peer for a while. A peer that merely serves no state
     /// is not avoided, because it may still serve blocks.
     fn deserves_backoff(&self) -> bool {
-        self.is_wrong_answer() || matches!(self, Self::Request(_) | Self::PeerTooSlow)
+        self.is_wrong_answer() || matches!(self, Self::Request(_) | Self::PeerTooSlow(_))
     }
 }
 
@@ -219,6 +224,8 @@ pub(crate) struct StateSyncOutcome {
     pub(crate) new_tip: Option<Height>,
     /// Peers that gave a wrong answer, did not answer, or were too slow.
     pub(crate) failed_peers: Vec<PublicKey>,
+    /// The speed to demand next time, if it was lowered because a peer was too slow.
+    pub(crate) lowered_speed: Option<MinSpeed>,
 }
 
 impl StateSyncer {
@@ -230,6 +237,7 @@ impl StateSyncer {
         sources: ChainDataSources,
         peers: Vec<PublicKey>,
         retention_horizon: Height,
+        mut min_speed: MinSpeed,
         progress: watch::Sender<Option<Progress>>,
         shutdown: CancellationToken,
     ) -> StateSyncOutcome {
@@ -245,7 +253,7 @@ impl StateSyncer {
 
         let mut outcome = StateSyncOutcome::default();
         for peer in ordered_peers {
-            let session = StateSyncSession::new(sources.clone(), peer);
+            let session = StateSyncSession::new(sources.clone(), peer, min_speed);
             tracing::info!(peer = %session.source, "this node is far behind: starting state sync");
 
             let started_at = Instant::now();
@@ -285,6 +293,12 @@ impl StateSyncer {
                     }
                     if failure.deserves_backoff() {
                         outcome.failed_peers.push(peer);
+                    }
+
+                    // The cause may be this node's own line, over which no peer would be faster.
+                    if matches!(failure, StateSyncAttemptError::PeerTooSlow(_)) {
+                        min_speed = min_speed.lowered();
+                        outcome.lowered_speed = Some(min_speed);
                     }
                 }
             }
@@ -351,14 +365,13 @@ impl StateSyncer {
             .iter()
             .map(|receipts| (served_height, receipts.clone()))
             .collect();
-        let failures = super::failures::fetch(
+        let failures_request = super::failures::fetch(
             &self.chain,
             &session.sources,
             &session.source,
             receipts_by_height,
-        )
-        .await
-        .map_err(StateSyncAttemptError::Request)?;
+        );
+        let failures = session.at_min_speed(failures_request).await?;
 
         let open_task = tokio::task::spawn_blocking(move || {
             walk.start_download(&served_block, receipts.as_ref())
@@ -576,9 +589,10 @@ fn sort_by_preference(
     peers
 }
 
-/// Detects a peer that sends too little within a [`SPEED_PERIOD`].
+/// Detects a peer that sends too little over many requests, each of which is answered in time.
 #[derive(Debug)]
 struct PeerSpeedMonitor {
+    min_speed: MinSpeed,
     /// When the current period started.
     period_started_at: Instant,
     /// Bytes that the session had received when the current period started.
@@ -589,30 +603,28 @@ impl PeerSpeedMonitor {
     /// Starts the first period.
     fn start(session: &StateSyncSession) -> Self {
         Self {
+            min_speed: session.min_speed,
             period_started_at: Instant::now(),
             bytes_before_period: session.received_bytes(),
         }
     }
 
     /// Fails if the peer is too slow.
-    fn check(&mut self, session: &StateSyncSession) -> Result<(), StateSyncAttemptError> {
-        if self.is_too_slow(Instant::now(), session.received_bytes()) {
-            return Err(StateSyncAttemptError::PeerTooSlow);
-        }
-        Ok(())
+    fn check(&mut self, session: &StateSyncSession) -> Result<(), TooSlow> {
+        self.check_at(Instant::now(), session.received_bytes())
     }
 
-    /// Returns whether a period has ended in which the peer sent too little. If a period has ended,
-    /// starts the next one. `total_bytes` is all that the session has received.
-    fn is_too_slow(&mut self, now: Instant, total_bytes: u64) -> bool {
-        if now.saturating_duration_since(self.period_started_at) < SPEED_PERIOD {
-            return false;
+    /// Fails if a period has ended in which the peer sent too little. If a period has ended, starts
+    /// the next one. `total_bytes` is all that the session has received.
+    fn check_at(&mut self, now: Instant, total_bytes: u64) -> Result<(), TooSlow> {
+        if now.saturating_duration_since(self.period_started_at) < self.min_speed.period() {
+            return Ok(());
         }
 
         let bytes_in_period = total_bytes - self.bytes_before_period;
         self.period_started_at = now;
         self.bytes_before_period = total_bytes;
-        bytes_in_period < MIN_BYTES_PER_SECOND * SPEED_PERIOD.as_secs()
+        self.min_speed.check(bytes_in_period)
     }
 }
 
@@ -637,10 +649,13 @@ async fn download_parts(
             parts_in_flight.spawn(fetch_part(session.clone(), served_height, check));
         }
 
-        let Some(next_joined) = shutdown
-            .run_until_cancelled(parts_in_flight.join_next())
-            .await
-        else {
+        let next_part = async {
+            tokio::select! {
+                joined = parts_in_flight.join_next() => joined,
+                never = keep_state_served(session, served_height) => match never {},
+            }
+        };
+        let Some(next_joined) = shutdown.run_until_cancelled(next_part).await else {
             save_download(download).await?;
             return Err(StateSyncAttemptError::ShuttingDown);
         };
@@ -665,12 +680,24 @@ async fn download_parts(
 
         // Give up on a slow peer, but save the download. It is resumed later if no other peer
         // serves a state.
-        if speed.check(session).is_err() && !download.is_complete() {
+        if let Err(too_slow) = speed.check(session)
+            && !download.is_complete()
+        {
             save_download(download).await?;
-            return Err(StateSyncAttemptError::PeerTooSlow);
+            return Err(too_slow.into());
         }
     }
     Ok(download)
+}
+
+/// Keeps the peer from dropping the state at `served_height`, by a request whose answer is empty.
+async fn keep_state_served(session: &StateSyncSession, served_height: Height) -> Infallible {
+    loop {
+        sleep(KEEP_ALIVE_INTERVAL).await;
+
+        // If the peer has failed, the requests for parts report that.
+        let _ = session.epoch_blocks(served_height, served_height).await;
+    }
 }
 
 /// Requests one part of the state at `served_height`, and verifies it on a blocking thread.

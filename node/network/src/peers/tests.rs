@@ -1,7 +1,9 @@
 use axolotl_common::{ChainId, ChainRef, Epoch, Hash, Height, KeyPair};
 
 use super::*;
-use crate::limits::{HEARTBEAT_LATE, PING_INTERVAL, PING_INTERVAL_MAX, PONG_OVERDUE};
+use crate::limits::{
+    HEARTBEAT_LATE, PING_INTERVAL, PING_INTERVAL_MAX, PONG_OVERDUE, PONG_OVERDUE_IN_TRANSFER,
+};
 
 fn key(seed: u8) -> PublicKey {
     KeyPair::from_seed(&[seed; 32]).public()
@@ -330,6 +332,24 @@ fn timers_are_checked_at_their_deadlines_and_every_tick_while_a_peer_is_missing(
     assert_eq!(peers.next_check(overdue - 3 * TICK), overdue);
     peers.disconnected(due, &key(1), connection(1));
     assert_eq!(peers.next_check(due), due + TICK);
+}
+
+#[test]
+fn moving_sync_answers_excuse_a_late_pong_for_a_limited_time() {
+    let start = Instant::now();
+    let mut peers = resting(start);
+    let sync_bytes = peers.sync_bytes(&key(1)).unwrap();
+
+    for second in 1..PONG_OVERDUE_IN_TRANSFER.as_secs() {
+        let now = start + Duration::from_secs(second);
+        sync_bytes.add(16 << 10);
+        peers.note_transfers(now);
+        assert_eq!(peers.take_overdue(now), [], "after {second} s");
+    }
+    assert_eq!(
+        peers.take_overdue(start + PONG_OVERDUE_IN_TRANSFER),
+        [connection(1)]
+    );
 }
 
 #[test]

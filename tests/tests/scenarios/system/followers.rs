@@ -11,6 +11,7 @@
 //! | `access` | who is served, and the settings that a follower refuses |
 //! | `shares` | a flood at a follower of a gas-free chain, beside its other clients |
 //! | `stale` | a follower that has lost its upstream, and the gateway before it |
+//! | `slow_lines` | catching up over 1 Mbit/s, also as an observer, and an upstream that drips |
 //! | `timelines` | a chain that was restarted below a follower's head, or that halts |
 
 mod access;
@@ -21,6 +22,7 @@ mod lies;
 mod own_blocks;
 mod proxy;
 mod shares;
+mod slow_lines;
 mod stale;
 mod tiers;
 mod timelines;

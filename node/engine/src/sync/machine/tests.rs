@@ -3,12 +3,27 @@ use std::collections::VecDeque;
 use alloy_primitives::Bytes;
 use axolotl_common::{CommitCertificate, Epoch, FinalityProof, Hash, KeyPair, Round};
 use axolotl_ledger::Block;
+use axolotl_network::limits::SYNC_TIMEOUT;
 use proptest::prelude::*;
 
 use super::*;
 
+mod slow_lines;
+
 fn peer(n: u8) -> PublicKey {
     KeyPair::from_seed(&[n; 32]).public()
+}
+
+fn status(peer: PublicKey, height: Height) -> SyncInput {
+    pruned_status(peer, height, Height(0))
+}
+
+fn pruned_status(peer: PublicKey, height: Height, oldest: Height) -> SyncInput {
+    SyncInput::PeerStatus {
+        peer,
+        height,
+        oldest,
+    }
 }
 
 fn ms(ms: u64) -> Duration {
@@ -51,7 +66,7 @@ fn request(action: &SyncAction) -> (RequestId, PublicKey, u64, u32) {
 /// A state at height 0 that has just asked peer 1 for blocks 1 to `count`.
 fn asked(count: u64) -> (SyncMachine, RequestId) {
     let mut state = SyncMachine::new(Height(0));
-    let actions = state.step(ms(0), SyncInput::PeerHeight(peer(1), Height(count)));
+    let actions = state.step(ms(0), status(peer(1), Height(count)));
     let (id, whom, from, asked) = request(&actions[0]);
     assert_eq!((whom, from, u64::from(asked)), (peer(1), 1, count));
     (state, id)
@@ -62,7 +77,7 @@ fn a_peer_that_reports_the_maximum_height_gets_an_ordinary_request() {
     for claim in [axolotl_common::ids::MAX_HEIGHT, u64::MAX] {
         let mut state = SyncMachine::new(Height(5));
         state.step(ms(0), SyncInput::LaterHeightSeen(Height(claim)));
-        let actions = state.step(ms(600), SyncInput::PeerHeight(peer(1), Height(claim)));
+        let actions = state.step(ms(600), status(peer(1), Height(claim)));
         assert_eq!(request(&actions[0]), (0, peer(1), 6, 128), "{actions:?}");
         assert!(!state.status(ms(600)).is_caught_up());
     }
@@ -73,7 +88,7 @@ fn a_node_far_behind_fetches_from_several_peers_at_once_and_applies_in_order() {
     let mut state = SyncMachine::new(Height(0));
     let mut open = Vec::new();
     for n in 1..=2 {
-        open.extend(state.step(ms(0), SyncInput::PeerHeight(peer(n), Height(512))));
+        open.extend(state.step(ms(0), status(peer(n), Height(512))));
     }
     let requests: Vec<_> = open.iter().map(request).collect();
     assert_eq!(requests.len(), 4);
@@ -107,11 +122,7 @@ fn a_node_far_behind_fetches_from_several_peers_at_once_and_applies_in_order() {
 #[test]
 fn a_node_a_few_blocks_behind_fetches_only_after_its_tip_has_stalled() {
     let mut state = SyncMachine::new(Height(10));
-    assert!(
-        state
-            .step(ms(0), SyncInput::PeerHeight(peer(1), Height(12)))
-            .is_empty()
-    );
+    assert!(state.step(ms(0), status(peer(1), Height(12))).is_empty());
     assert!(state.step(ms(499), SyncInput::Tick).is_empty());
     assert_eq!(state.step(ms(499), SyncInput::Committed(Height(11))), []);
     assert_eq!(state.step(ms(900), SyncInput::Tick), [], "it moves");
@@ -122,7 +133,7 @@ fn a_node_a_few_blocks_behind_fetches_only_after_its_tip_has_stalled() {
 #[test]
 fn a_later_height_seen_by_consensus_triggers_an_early_fetch_and_status_requests() {
     let mut state = SyncMachine::new(Height(10));
-    state.step(ms(0), SyncInput::PeerHeight(peer(1), Height(11)));
+    state.step(ms(0), status(peer(1), Height(11)));
     assert!(
         state
             .step(ms(50), SyncInput::LaterHeightSeen(Height(14)))
@@ -154,9 +165,7 @@ fn a_peer_that_lacks_the_blocks_it_reported_is_charged_and_put_in_backoff() {
     );
     assert!(!state.status(ms(0)).is_syncing, "nobody else claims more");
     assert!(
-        state
-            .step(ms(50), SyncInput::PeerHeight(peer(1), Height(100)))
-            .is_empty(),
+        state.step(ms(50), status(peer(1), Height(100))).is_empty(),
         "it rests"
     );
     assert_eq!(
@@ -184,19 +193,38 @@ fn an_answer_with_wrong_heights_is_discarded_and_its_peer_is_charged() {
 #[test]
 fn a_silent_peer_is_replaced_and_its_late_answer_ignored() {
     let (mut state, id) = asked(100);
-    state.step(ms(0), SyncInput::PeerHeight(peer(2), Height(100)));
-    let actions = state.step(ANSWER_TIMEOUT, SyncInput::Tick);
-    assert_eq!(request(&actions[0]).1, peer(2));
+    state.step(ms(0), status(peer(2), Height(100)));
+    let actions = state.step(OVERDUE_AGE, SyncInput::Tick);
+    let (hedge_id, whom, ..) = request(&actions[0]);
+    assert_eq!(whom, peer(2));
+
+    let actions = state.step(OVERDUE_AGE, SyncInput::Answer(hedge_id, blocks(1..=100)));
+    assert_eq!(actions, [SyncAction::Apply(blocks(1..=100))]);
+    assert!(!state.awaits_answer(id));
     assert_eq!(
-        state.step(ANSWER_TIMEOUT, SyncInput::Answer(id, blocks(1..=100))),
+        state.step(OVERDUE_AGE, SyncInput::Answer(id, blocks(1..=100))),
         []
     );
 }
 
 #[test]
+fn a_useless_answer_to_a_hedge_leaves_the_original_request_open() {
+    let (mut state, id) = asked(100);
+    state.step(ms(0), status(peer(2), Height(100)));
+    let (hedge_id, ..) = request(&state.step(OVERDUE_AGE, SyncInput::Tick)[0]);
+
+    let actions = state.step(OVERDUE_AGE, SyncInput::Answer(hedge_id, Vec::new()));
+    assert_eq!(
+        actions,
+        [SyncAction::ChargePeer(peer(2), Fault::Unanswered)]
+    );
+    assert!(state.awaits_answer(id));
+}
+
+#[test]
 fn the_request_to_a_disconnected_peer_is_sent_to_another_peer() {
     let (mut state, _) = asked(100);
-    state.step(ms(0), SyncInput::PeerHeight(peer(2), Height(100)));
+    state.step(ms(0), status(peer(2), Height(100)));
     let actions = state.step(ms(1), SyncInput::PeerDisconnected(peer(1)));
     assert_eq!(request(&actions[0]).1, peer(2));
     assert_eq!(state.status(ms(1)).peer_count, 1);
@@ -206,7 +234,7 @@ fn the_request_to_a_disconnected_peer_is_sent_to_another_peer() {
 fn an_invalid_block_is_charged_to_its_sender_and_requested_from_another_peer() {
     let (mut state, id) = asked(100);
     state.step(ms(0), SyncInput::Answer(id, blocks(1..=100)));
-    state.step(ms(0), SyncInput::PeerHeight(peer(2), Height(100)));
+    state.step(ms(0), status(peer(2), Height(100)));
     let applied = SyncInput::BatchApplied {
         tip: Height(30),
         has_invalid_block: true,
@@ -252,7 +280,7 @@ fn large_blocks_are_buffered_only_up_to_the_byte_limit() {
     let mut state = SyncMachine::new(Height(0));
     let mut open: VecDeque<_> = VecDeque::new();
     for n in 1..=8 {
-        open.extend(state.step(ms(0), SyncInput::PeerHeight(peer(n), Height(100_000))));
+        open.extend(state.step(ms(0), status(peer(n), Height(100_000))));
     }
     // The first range stays open, so that nothing can be applied.
     let mut most = 0;
@@ -269,8 +297,7 @@ fn large_blocks_are_buffered_only_up_to_the_byte_limit() {
 #[test]
 fn rejected_batches_make_the_buffer_exceed_its_limit_by_at_most_one_answer() {
     let mut state = SyncMachine::new(Height(0));
-    let claims =
-        (1..=40).flat_map(|n| state.step(ms(0), SyncInput::PeerHeight(peer(n), Height(100_000))));
+    let claims = (1..=40).flat_map(|n| state.step(ms(0), status(peer(n), Height(100_000))));
     let mut actions: Vec<_> = claims.collect();
     // A short answer splits the first range, and its refusal puts the front part back.
     for last in (90..100).rev() {
@@ -338,6 +365,8 @@ struct World {
     tip: u64,
     peers: Vec<(PublicKey, Kind, u64)>,
     pending: Vec<Pending>,
+    /// Requests to silent peers, and since when they are silent.
+    unanswered: Vec<(Duration, RequestId)>,
 }
 
 impl World {
@@ -411,7 +440,7 @@ impl World {
                 let end = has.min(from + u64::from(count) - 1).min(from + short);
                 let range = from..=end;
                 let input = match kind {
-                    Kind::Silent => return,
+                    Kind::Silent => return self.unanswered.push((self.now, id)),
                     Kind::Failing => SyncInput::RequestFailed(id),
                     Kind::Empty => SyncInput::Answer(id, Vec::new()),
                     Kind::Honest | Kind::Boaster => SyncInput::Answer(id, blocks(range)),
@@ -425,6 +454,17 @@ impl World {
         }
     }
 
+    /// Fails the requests that the network would have given up by now.
+    fn time_out_silent_peers(&mut self) {
+        for (since, id) in std::mem::take(&mut self.unanswered) {
+            if self.now >= since + SYNC_TIMEOUT {
+                self.step(SyncInput::RequestFailed(id));
+            } else {
+                self.unanswered.push((since, id));
+            }
+        }
+    }
+
     fn claims(&mut self) {
         for (key, kind, has) in self.peers.clone() {
             let claim = if kind == Kind::Honest {
@@ -432,7 +472,7 @@ impl World {
             } else {
                 has + 1_000
             };
-            self.step(SyncInput::PeerHeight(key, Height(claim)));
+            self.step(status(key, Height(claim)));
         }
     }
 }
@@ -454,6 +494,7 @@ proptest! {
             tip: 0,
             peers: vec![(peer(100), Kind::Honest, head)],
             pending: Vec::new(),
+            unanswered: Vec::new(),
         };
         for (n, (kind, has)) in others.into_iter().enumerate() {
             world.peers.push((peer(n as u8 + 1), kind, has));
@@ -497,6 +538,7 @@ proptest! {
                 world.deliver(0, 1_000);
             }
             world.now += ms(1_000);
+            world.time_out_silent_peers();
             world.claims();
             world.step(SyncInput::Tick);
         }
@@ -505,21 +547,18 @@ proptest! {
 }
 
 #[test]
-fn blocks_are_not_requested_from_a_peer_that_has_pruned_them() {
+fn a_peer_is_not_asked_for_pruned_blocks_even_on_its_first_status() {
     let mut state = SyncMachine::new(Height(0));
-    let actions = state.step(ms(0), SyncInput::PeerHeight(peer(1), Height(0)));
-    assert!(actions.is_empty());
-    state.step(ms(0), SyncInput::PeerOldestBlock(peer(1), Height(50)));
-    let actions = state.step(ms(0), SyncInput::PeerHeight(peer(1), Height(100)));
+    let actions = state.step(ms(0), pruned_status(peer(1), Height(100), Height(50)));
     assert!(actions.is_empty(), "peer 1 lacks block 1: {actions:?}");
-    let actions = state.step(ms(0), SyncInput::PeerHeight(peer(2), Height(100)));
+    let actions = state.step(ms(0), status(peer(2), Height(100)));
     assert_eq!(request(&actions[0]), (0, peer(2), 1, 100));
 }
 
 /// A state that may copy, and what it does when a peer claims this height.
 fn claimed(mode: SyncMode, tip: u64, claim: u64) -> (SyncMachine, Vec<SyncAction>) {
     let mut state = SyncMachine::new(Height(tip)).with_state_sync(mode, Origin::ZERO);
-    let actions = state.step(ms(0), SyncInput::PeerHeight(peer(1), Height(claim)));
+    let actions = state.step(ms(0), status(peer(1), Height(claim)));
     (state, actions)
 }
 
@@ -528,13 +567,14 @@ fn copied(tip: Option<u64>, failed: &[PublicKey]) -> SyncInput {
     SyncInput::StateSyncEnded(StateSyncOutcome {
         new_tip: tip.map(Height),
         failed_peers: failed.to_vec(),
+        lowered_speed: None,
     })
 }
 
 #[test]
 fn a_peer_that_failed_state_sync_is_avoided_for_the_next_block_request() {
     let (mut state, _) = claimed(SyncMode::Auto, 0, 5_000);
-    state.step(ms(10), SyncInput::PeerHeight(peer(2), Height(5_000)));
+    state.step(ms(10), status(peer(2), Height(5_000)));
     let actions = state.step(ms(1_000), copied(Some(4_900), &[peer(1)]));
     let asked: Vec<_> = actions.iter().map(|action| request(action).1).collect();
     assert_eq!(asked, [peer(2)]);
@@ -573,7 +613,7 @@ fn executed(state: &mut SyncMachine, gas: &[u64], served: Option<u64>) -> usize 
         }
     };
     let head = Height(gas.len() as u64);
-    let mut actions = VecDeque::from(state.step(ms(0), SyncInput::PeerHeight(peer(1), head)));
+    let mut actions = VecDeque::from(state.step(ms(0), status(peer(1), head)));
     let (mut count, mut copies) = (0, 0);
     while let Some(action) = actions.pop_front() {
         let input = match action {
@@ -668,7 +708,7 @@ fn after_state_sync_the_blocks_above_the_new_state_are_fetched() {
 #[test]
 fn after_state_sync_fails_with_every_peer_blocks_are_fetched_until_the_next_retry() {
     let (mut state, _) = claimed(SyncMode::Auto, 0, 5_000);
-    let actions = state.step(ms(10), SyncInput::PeerHeight(peer(2), Height(5_000)));
+    let actions = state.step(ms(10), status(peer(2), Height(5_000)));
     assert_eq!(actions, [], "one copy at a time");
     let actions = state.step(ms(1_000), copied(None, &[]));
     assert_eq!(actions, [SyncAction::StartStateSync(vec![peer(2)])]);
@@ -684,7 +724,6 @@ fn after_state_sync_fails_with_every_peer_blocks_are_fetched_until_the_next_retr
     let pause = ms(2_000) + STATE_SYNC_RETRY_INTERVAL;
     let actions = state.step(pause - ms(1), SyncInput::Tick);
     assert_eq!(copies(&actions), None, "{actions:?}");
-    // The requests for blocks had no answer, so that both peers rest for a moment.
     let actions = state.step(pause + ms(5_000), SyncInput::Tick);
     assert_eq!(copies(&actions), Some(2), "{actions:?}");
 }
@@ -693,10 +732,8 @@ fn after_state_sync_fails_with_every_peer_blocks_are_fetched_until_the_next_retr
 fn state_sync_starts_if_all_peers_have_pruned_the_next_block_except_in_full_mode() {
     for mode in [SyncMode::Auto, SyncMode::Full] {
         let mut state = SyncMachine::new(Height(0)).with_state_sync(mode, Origin::ZERO);
-        state.step(ms(0), SyncInput::PeerHeight(peer(1), Height(0)));
-        state.step(ms(0), SyncInput::PeerOldestBlock(peer(1), Height(50)));
         assert_eq!(
-            state.step(ms(0), SyncInput::PeerHeight(peer(1), Height(100))),
+            state.step(ms(0), pruned_status(peer(1), Height(100), Height(50))),
             []
         );
         let before = PRUNED_BLOCK_TIMEOUT - ms(1);
@@ -726,10 +763,8 @@ fn follower_behind(
     let mut machine = SyncMachine::new(Height(tip))
         .with_state_sync(mode, Origin::ZERO)
         .with_role(SyncRole::Follower { retained_blocks });
-    machine.step(ms(0), SyncInput::PeerHeight(peer(1), Height(0)));
-    machine.step(ms(0), SyncInput::PeerOldestBlock(peer(1), Height(oldest)));
 
-    let mut actions = machine.step(ms(0), SyncInput::PeerHeight(peer(1), Height(head)));
+    let mut actions = machine.step(ms(0), pruned_status(peer(1), Height(head), Height(oldest)));
     actions.extend(machine.step(PRUNED_BLOCK_TIMEOUT, SyncInput::Tick));
     let starts_state_sync = actions.contains(&SyncAction::StartStateSync(vec![peer(1)]));
     (machine, starts_state_sync)
@@ -772,7 +807,7 @@ fn a_node_without_a_state_retries_state_sync_at_any_lag_and_fetches_no_blocks() 
     let mut state = SyncMachine::new(Height(0)).with_state_sync(SyncMode::Auto, Origin::ZERO);
     state.set_lacks_state(true);
     assert!(state.status(ms(0)).is_syncing, "with nobody to ask, too");
-    let actions = state.step(ms(0), SyncInput::PeerHeight(peer(1), Height(20)));
+    let actions = state.step(ms(0), status(peer(1), Height(20)));
     assert_eq!(actions, [SyncAction::StartStateSync(vec![peer(1)])]);
     // The peer has written no checkpoint yet.
     assert_eq!(state.step(ms(100), copied(None, &[])), []);
@@ -797,8 +832,8 @@ fn a_node_without_a_state_retries_state_sync_at_any_lag_and_fetches_no_blocks() 
 fn sync_is_idle_only_while_no_block_is_missing() {
     let mut state = SyncMachine::new(Height(5));
     for (input, rests) in [
-        (SyncInput::PeerHeight(peer(1), Height(5)), true),
-        (SyncInput::PeerHeight(peer(1), Height(6)), false),
+        (status(peer(1), Height(5)), true),
+        (status(peer(1), Height(6)), false),
         (SyncInput::Committed(Height(6)), true),
         (SyncInput::LaterHeightSeen(Height(8)), false),
         (SyncInput::Committed(Height(7)), true),

@@ -2,23 +2,22 @@
 //!
 //! The *served block* is the block whose state the peer serves.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use alloy_primitives::Bytes;
 use axolotl_chain::{EpochPrecheck, RawBlock, SnapshotAnswer, SnapshotRequest, StateSyncFault};
 use axolotl_common::{Epoch, Height, PublicKey};
 use axolotl_ledger::ChainSpec;
-use axolotl_network::SyncBlock;
+use axolotl_network::{
+    SyncBlock,
+    speed::{ByteCounter, MinSpeed},
+};
 use borsh::BorshDeserialize;
 
 use super::StateSyncAttemptError;
-use crate::sync::{ChainDataSource, ChainDataSources, retry_while_declined};
+use crate::sync::{
+    ChainDataSource, ChainDataSources, SourceError, require_speed, retry_while_declined,
+};
 
 /// Limit on the requests for a served block while the peer's checkpoint is from an old epoch. The
 /// peer writes a new checkpoint once it has a block of the new epoch, which takes up to 5 s on an
@@ -27,7 +26,7 @@ const MAX_CHECKPOINT_ATTEMPTS: u32 = 20;
 /// Interval between those requests.
 const CHECKPOINT_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Sends the requests of one attempt at state sync to one peer, and counts the bytes received.
+/// Sends the requests of one attempt at state sync to one peer.
 #[derive(Clone)]
 pub(super) struct StateSyncSession {
     /// All sources of this node, for data that the peer may lack.
@@ -35,23 +34,33 @@ pub(super) struct StateSyncSession {
     /// The peer, as a source.
     pub(super) source: Arc<dyn ChainDataSource>,
     pub(super) peer: PublicKey,
-    /// Size of the peer's answers so far, shared by all clones.
-    received_bytes: Arc<AtomicU64>,
+    /// The speed that the peer must keep, over all requests together.
+    pub(super) min_speed: MinSpeed,
 }
 
 impl StateSyncSession {
-    pub(super) fn new(sources: ChainDataSources, peer: PublicKey) -> Self {
+    pub(super) fn new(sources: ChainDataSources, peer: PublicKey, min_speed: MinSpeed) -> Self {
         Self {
             source: sources.peer(peer),
             sources,
             peer,
-            received_bytes: Arc::default(),
+            min_speed,
         }
     }
 
     /// Returns the size of the peer's answers so far.
     pub(super) fn received_bytes(&self) -> u64 {
-        self.received_bytes.load(Ordering::Relaxed)
+        self.source.received_bytes().map_or(0, ByteCounter::total)
+    }
+
+    /// Waits for an answer for as long as the peer keeps its minimum speed.
+    pub(super) async fn at_min_speed<T>(
+        &self,
+        request: impl Future<Output = Result<T, SourceError>>,
+    ) -> Result<T, StateSyncAttemptError> {
+        require_speed(&*self.source, self.min_speed, Box::pin(request))
+            .await?
+            .map_err(StateSyncAttemptError::Request)
     }
 
     /// Sends a request, and returns the decoded but unverified answer.
@@ -60,13 +69,11 @@ impl StateSyncSession {
         request: &SnapshotRequest,
     ) -> Result<SnapshotAnswer, StateSyncAttemptError> {
         let encoded = Bytes::from(borsh::to_vec(request).expect("writing to a Vec does not fail"));
-        let answer = retry_while_declined(|| self.source.state(encoded.clone()))
-            .await
-            .map_err(StateSyncAttemptError::Request)?
+        let answer = self
+            .at_min_speed(retry_while_declined(|| self.source.state(encoded.clone())))
+            .await?
             .ok_or(StateSyncAttemptError::NotServed)?;
 
-        self.received_bytes
-            .fetch_add(answer.len() as u64, Ordering::Relaxed);
         SnapshotAnswer::try_from_slice(&answer).map_err(|_| StateSyncAttemptError::MalformedAnswer)
     }
 
@@ -137,14 +144,8 @@ impl StateSyncSession {
         first: Height,
         count: u32,
     ) -> Result<Vec<SyncBlock>, StateSyncAttemptError> {
-        let blocks = retry_while_declined(|| self.source.blocks(first, count))
-            .await
-            .map_err(StateSyncAttemptError::Request)?;
-
-        let bytes: usize = blocks.iter().map(|fetched| fetched.block.len()).sum();
-        self.received_bytes
-            .fetch_add(bytes as u64, Ordering::Relaxed);
-        Ok(blocks)
+        let request = retry_while_declined(|| self.source.blocks(first, count));
+        self.at_min_speed(request).await
     }
 
     /// Returns the unverified receipts of one block, if the peer has them.
@@ -152,9 +153,8 @@ impl StateSyncSession {
         &self,
         height: Height,
     ) -> Result<Option<Bytes>, StateSyncAttemptError> {
-        let mut receipts = retry_while_declined(|| self.source.receipts(height, 1))
-            .await
-            .map_err(StateSyncAttemptError::Request)?;
+        let request = retry_while_declined(|| self.source.receipts(height, 1));
+        let mut receipts = self.at_min_speed(request).await?;
         Ok(receipts.pop())
     }
 

@@ -18,18 +18,19 @@ fn peers_are_ordered_by_newest_epoch_and_then_by_having_served_the_interrupted_d
 fn a_peer_below_the_minimum_speed_for_a_whole_period_is_too_slow() {
     let begun = Instant::now();
     let mut speed = PeerSpeedMonitor {
+        min_speed: MinSpeed::PREFERRED,
         period_started_at: begun,
         bytes_before_period: 100,
     };
-    let enough = MIN_BYTES_PER_SECOND * SPEED_PERIOD.as_secs();
-    let almost = begun + SPEED_PERIOD - Duration::from_millis(1);
-    assert!(!speed.is_too_slow(almost, 100), "it may be busy");
-    assert!(!speed.is_too_slow(begun + SPEED_PERIOD, 100 + enough));
+    let period = MinSpeed::PREFERRED.period();
+    let enough = (64 << 10) * period.as_secs();
+    let almost = begun + period - Duration::from_millis(1);
+    assert_eq!(speed.check_at(almost, 100), Ok(()), "it may be busy");
+    assert_eq!(speed.check_at(begun + period, 100 + enough), Ok(()));
+
     // What came before does not help.
-    assert!(speed.is_too_slow(begun + 2 * SPEED_PERIOD, 99 + 2 * enough));
-    assert!(
-        StateSyncAttemptError::PeerTooSlow.deserves_backoff()
-            && !StateSyncAttemptError::PeerTooSlow.is_wrong_answer()
-    );
+    let too_slow = speed.check_at(begun + 2 * period, 99 + 2 * enough);
+    let failure = StateSyncAttemptError::from(too_slow.unwrap_err());
+    assert!(failure.deserves_backoff() && !failure.is_wrong_answer());
     assert!(!StateSyncAttemptError::NotServed.deserves_backoff());
 }
