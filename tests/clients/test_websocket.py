@@ -86,7 +86,8 @@ def test_subscriptions_report_each_event_once(contract):
             seen = {heads: [], logs: [], hashes: []}
             async for message in w3.socket.process_subscriptions():
                 seen[message["subscription"]].append(message["result"])
-                if len(seen[logs]) == 5 and len(seen[hashes]) >= 5:
+                # The hashes may begin with an earlier transaction: a follower polls its upstream for them.
+                if len(seen[logs]) == 5 and sent[-1] in seen[hashes]:
                     break
             assert [log["transactionHash"] for log in seen[logs]] == sent
             assert [tx for tx in seen[hashes] if tx in sent] == sent

@@ -16,6 +16,10 @@ use crate::{cluster::CALL, wait};
 const CACHED: Duration = Duration::from_millis(250);
 /// Timeout for a receipt.
 const FINAL: Duration = Duration::from_secs(60);
+/// For this long after a transaction, a gateway waits for its receipt instead of answering `null`.
+const RECEIPT_WAIT: Duration = Duration::from_secs(1);
+/// Transfers of [`send_in_a_row`].
+const IN_A_ROW: usize = 20;
 
 /// A wallet at its provider.
 #[derive(Debug)]
@@ -147,4 +151,35 @@ impl Ethers {
         );
         Ok(!receipt.is_null())
     }
+}
+
+/// Sends one transfer after the other, and waits for each, as a script does.
+///
+/// # Errors
+/// When a transfer is refused, or the script would have to pause for a receipt that the server
+/// could have waited for.
+pub async fn send_in_a_row(url: &str, account: Account) -> anyhow::Result<()> {
+    let to = account.address();
+    let mut ethers = Ethers::new(url, account)?;
+    let started = Instant::now();
+    let mut at_once = 0;
+
+    for number in 1..=IN_A_ROW {
+        let transfer_started = Instant::now();
+        let transfer = ethers.transfer(to).await;
+        let is_answered_at_once = transfer.with_context(|| format!("transfer {number}"))?;
+        at_once += usize::from(is_answered_at_once);
+
+        let took = transfer_started.elapsed();
+        ensure!(
+            is_answered_at_once || took >= RECEIPT_WAIT,
+            "transfer {number} was final after {took:.0?}, but its receipt was not waited for"
+        );
+    }
+
+    println!(
+        "MEASURED ethers: {IN_A_ROW} of {IN_A_ROW} transfers in {:.1?}, {at_once} receipts at the first question",
+        started.elapsed()
+    );
+    Ok(())
 }

@@ -34,8 +34,7 @@ use axolotl_common::registry_api::StatusResponse;
 use axolotl_tests::{
     Cluster, Options, binaries, checks,
     cluster::{CALL, START},
-    ethers::Ethers,
-    limit, load,
+    ethers, limit, load,
     loss::RECOVERED,
     processes::{self, Signal},
     python, wait,
@@ -45,8 +44,6 @@ use tokio::process::{Child, Command};
 
 /// Any command must end within this.
 const COMMAND: Duration = Duration::from_secs(90);
-/// Transfers that an unmodified client sends, each when the last one is final.
-const TRANSFERS: usize = 20;
 
 /// A machine on which `axolotl up` is typed.
 pub(crate) struct Machine {
@@ -161,22 +158,6 @@ pub(crate) async fn receipt(node: &JsonRpc, hash: B256) -> anyhow::Result<u64> {
     .await
 }
 
-/// Sends 20 transfers, one after the other, as ethers does.
-async fn send_as_ethers(node: &JsonRpc, account: Account) -> anyhow::Result<()> {
-    let to = account.address();
-    let mut ethers = Ethers::new(node.url(), account)?;
-    let (mut at_once, began) = (0, Instant::now());
-    for number in 1..=TRANSFERS {
-        let sent = ethers.transfer(to).await;
-        at_once += usize::from(sent.with_context(|| format!("transfer {number}"))?);
-    }
-    println!(
-        "MEASURED ethers: {TRANSFERS} of {TRANSFERS} transfers in {:.1?}, {at_once} receipts at the first question",
-        began.elapsed()
-    );
-    Ok(())
-}
-
 /// Accounts without ether send a transfer each, by web3.py and by alloy.
 async fn send_without_ether(python: &Path, node: &JsonRpc) -> anyhow::Result<()> {
     let mut program = Command::new(python);
@@ -221,7 +202,7 @@ async fn a_chain_with_fees_is_there_for_development_too() -> anyhow::Result<()> 
     let transfer = json!([{ "from": accounts[1], "to": accounts[2], "value": "0x1" }]);
     let hash = client.call("eth_sendTransaction", transfer).await?;
     receipt(&client, serde_json::from_value(hash)?).await?;
-    send_as_ethers(&client, Account::dev(3)).await?;
+    ethers::send_in_a_row(client.url(), Account::dev(3)).await?;
     let poor = Account::random();
     let given = axolotl_service::http_client::builder()
         .no_proxy()
@@ -387,7 +368,7 @@ mod system {
             ensure!(price == "0x0", "{method}: {price}");
         }
         // Nobody has any ether.
-        send_as_ethers(&client, Account::random()).await?;
+        ethers::send_in_a_row(client.url(), Account::random()).await?;
         Box::pin(send_without_ether(&python, &client)).await?;
 
         // One validator that is stopped is replaced; the loss of two others is recovered from. Clients notice nothing.
@@ -419,7 +400,7 @@ mod system {
                 voting(4, gone).await
             })
             .await?;
-            send_as_ethers(&client, Account::random()).await?;
+            ethers::send_in_a_row(client.url(), Account::random()).await?;
         }
         let token = fs::read_to_string(machine.home.join("registry/admin_token"))?;
         let scale = direct.post(format!("{registry}/scale"));

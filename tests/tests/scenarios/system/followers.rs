@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `tiers` | twenty followers in two tiers, on a chain with owners, TLS and tokens (`consortium`) |
 //! | `lies` | an upstream that alters its answers, stalls or sends without end (`proxy`) |
-//! | `wallet` | what a follower forwards: transactions, pending nonces, the pool, subscriptions |
+//! | `parity` | the client suites at gateways and followers, and a comparison of their answers |
 //! | `joining` | state sync, backfill, restarts, and what a new follower trusts |
 //! | `own_blocks` | a follower that returns far behind, or to upstreams that have pruned |
 //! | `changes` | an EVM fork, and a validator set without any of the first validators |
@@ -20,13 +20,13 @@ mod consortium;
 mod joining;
 mod lies;
 mod own_blocks;
+mod parity;
 mod proxy;
 mod shares;
 mod slow_lines;
 mod stale;
 mod tiers;
 mod timelines;
-mod wallet;
 
 use std::slice;
 

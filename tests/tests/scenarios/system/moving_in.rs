@@ -5,7 +5,7 @@ mod dao;
 use std::{fs, slice};
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::RpcError;
+use axolotl_client::json_rpc::{JsonRpc, RpcError};
 use axolotl_common::{
     membership::RecordKind,
     registry_api::{MembershipResponse, ZoneLossEffect},
@@ -30,23 +30,28 @@ use super::{
 const OLD_DATA: &str = "chain/nodes/node1/data";
 
 /// Where the import reads the state.
-enum Source {
+pub(super) enum Source {
     Rpc,
     Dump,
 }
 
 /// Both chains after the switch.
-struct Migration {
+pub(super) struct Migration {
     old: Shell,
     new: Shell,
     origin: u64,
     dao: Dao,
     /// Calls, with the old chain's answers.
-    recorded: Vec<(&'static str, Value, Value)>,
+    pub(super) recorded: Vec<(&'static str, Value, Value)>,
+    pub(super) history_url: String,
 }
 
 impl Migration {
-    async fn perform(source: Source, old_origin: u64, nodes: usize) -> anyhow::Result<Self> {
+    pub(super) async fn perform(
+        source: Source,
+        old_origin: u64,
+        nodes: usize,
+    ) -> anyhow::Result<Self> {
         let (old, new) = (Shell::new()?, Shell::new()?);
         let mut template = files::dev_template();
         files::set_origin(&mut template, old_origin);
@@ -79,7 +84,8 @@ impl Migration {
         ensure!(report["state"]["root_checked"] == true, "{report}");
         let origin = number(&report["old_head"], "number")? + 1;
         fs::copy(old.path("new.json"), new.path("new.json"))?;
-        let settings = format!("{TO_DIRECTORY} HISTORY_URL={}", history.url());
+        let history_url = history.url().to_owned();
+        let settings = format!("{TO_DIRECTORY} SERVE_FOLLOWERS=true HISTORY_URL={history_url}");
         dao.app.rpc = new
             .up(&settings, &format!("--nodes {nodes} --genesis new.json"))
             .await?;
@@ -96,6 +102,7 @@ impl Migration {
             origin,
             dao,
             recorded,
+            history_url,
         };
         // The old node's own block at that height must not show.
         checks::reach(&history, origin).await?;
@@ -124,6 +131,32 @@ impl Migration {
         Ok(migration)
     }
 
+    /// Returns the cluster of the new chain.
+    pub(super) fn cluster(&mut self) -> &mut Cluster {
+        &mut self.new.0
+    }
+
+    /// Points the application at another address of the new chain, and checks it there.
+    pub(super) async fn check_at(&mut self, entry_point: &JsonRpc) -> anyhow::Result<()> {
+        self.move_application(entry_point).await?;
+        self.check().await
+    }
+
+    /// The same after [`Self::stop_old_node`].
+    pub(super) async fn check_without_old_node_at(
+        &mut self,
+        entry_point: &JsonRpc,
+    ) -> anyhow::Result<()> {
+        self.move_application(entry_point).await?;
+        self.check_without_old_node().await
+    }
+
+    async fn move_application(&mut self, entry_point: &JsonRpc) -> anyhow::Result<()> {
+        checks::reach(entry_point, self.dao.app.rpc.block_number().await?).await?;
+        self.dao.app.rpc = entry_point.clone();
+        Ok(())
+    }
+
     /// Checks that the application notices nothing.
     async fn check(&mut self) -> anyhow::Result<()> {
         let gateway = self.dao.app.rpc.clone();
@@ -146,9 +179,18 @@ impl Migration {
             .await
     }
 
-    /// Checks that old data gets an error while the old node is down, and that the new chain works.
+    pub(super) async fn stop_old_node(&self) -> anyhow::Result<()> {
+        self.old.run("down").await.map(drop)
+    }
+
     async fn interrupt_history(&mut self) -> anyhow::Result<()> {
-        self.old.run("down").await?;
+        self.stop_old_node().await?;
+        self.check_without_old_node().await?;
+        self.old.run("up --detach").await.map(drop)
+    }
+
+    /// Checks that old data gets an error while the old node is down, and that the new chain works.
+    async fn check_without_old_node(&mut self) -> anyhow::Result<()> {
         let old = self
             .recorded
             .iter()
@@ -161,8 +203,7 @@ impl Migration {
                 "{method}: {answer:?}"
             );
         }
-        self.dao.transfer_and_check_votes().await?;
-        self.old.run("up --detach").await.map(drop)
+        self.dao.transfer_and_check_votes().await
     }
 
     /// Stops two of four validators, and waits for the recovery.
@@ -205,7 +246,7 @@ impl Migration {
         voters(&self.new, 4, &[]).await.map(drop)
     }
 
-    async fn finish(self) -> anyhow::Result<()> {
+    pub(super) async fn finish(self) -> anyhow::Result<()> {
         self.new.0.finish().await?;
         self.old.0.finish().await
     }

@@ -1,6 +1,6 @@
 //! A burst needs no retry. Overload causes refusals, but no failover and no loss.
 
-mod fairness;
+pub(super) mod fairness;
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! On a gas-free chain, a flood from one address shuts out no other.
+//!
+//! `followers::parity` runs the flood of countless accounts at gateways and followers.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -31,7 +33,7 @@ const SPINNER: Address = Address::repeat_byte(0x51);
 /// Gas of each call of it. Blocks then take fewer than two cores can admit, so the pool stays full.
 const SPIN_GAS: u64 = 500_000;
 
-fn spin() -> TxEip1559 {
+pub(crate) fn spin() -> TxEip1559 {
     TxEip1559 {
         gas_limit: SPIN_GAS,
         to: SPINNER.into(),
@@ -108,46 +110,60 @@ async fn newcomer(url: &str, refused: &AtomicUsize) -> anyhow::Result<Account> {
     Ok(account)
 }
 
-async fn others_get_in(
-    call: TxEip1559,
-    accounts: &[Account],
-    through_gateway: bool,
-) -> anyhow::Result<()> {
+/// Starts a gas-free chain with the contracts that floods call.
+pub(crate) async fn start_free_chain() -> anyhow::Result<Cluster> {
     let heavy = rows::alloc(&[heavy_row()?], 1);
-    let mut cluster = Cluster::start_with_template(1, Timers::Production, |template| {
-        template["axolotl"] = json!({ "baseFeeFloor": 0, "timing": { "minBlockIntervalMs": 250 } });
+    Cluster::start_with_template(1, Timers::Production, |template| {
+        let timing = json!({ "minBlockIntervalMs": 250 });
+        template["axolotl"] = json!({ "baseFeeFloor": 0, "timing": timing, "development": true });
         template["alloc"][SPINNER.to_string()] = json!({ "balance": "0x0", "code": "0x5b5f56" });
         for (address, account) in heavy {
             template["alloc"][address] = account;
         }
     })
-    .await?;
-    let url = match through_gateway {
-        true => cluster.start_gateway().await?.url().to_owned(),
-        false => cluster.rpc("node1")?.url().to_owned(),
-    };
-    let (target, refused) = (JsonRpc::new(&url, DEADLINE)?, AtomicUsize::new(0));
+    .await
+}
+
+/// Checks that a newcomer's transfers become final, although a [`flood`] goes to the same URL.
+pub(crate) async fn others_get_in_at(
+    url: &str,
+    call: &TxEip1559,
+    accounts: &[Account],
+) -> anyhow::Result<()> {
+    let target = JsonRpc::new(url, DEADLINE)?;
+    let refused = AtomicUsize::new(0);
     let account = tokio::select! {
-        ended = flood(&target, &call, accounts, &refused) => bail!("the flood ended: {ended:?}"),
-        account = newcomer(&url, &refused) => account?,
+        ended = flood(&target, call, accounts, &refused) => bail!("the flood ended: {ended:?}"),
+        account = newcomer(url, &refused) => account?,
     };
+
     wait::until("the transfers to be mined", DEADLINE, async || {
         let mined = target.nonce(account.address()).await?;
         ensure!(mined == 100, "{mined} of 100");
         Ok(())
     })
-    .await?;
+    .await
+}
+
+async fn others_get_in(
+    call: TxEip1559,
+    accounts: &[Account],
+    through_gateway: bool,
+) -> anyhow::Result<()> {
+    let mut cluster = start_free_chain().await?;
+    let target = if through_gateway {
+        cluster.start_gateway().await?
+    } else {
+        cluster.rpc("node1")?
+    };
+
+    others_get_in_at(target.url(), &call, accounts).await?;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_accounts_at_the_gateway_shut_out_no_other_address() -> anyhow::Result<()> {
     others_get_in(spin(), &[Account::random(), Account::random()], true).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn countless_accounts_at_the_gateway_shut_out_no_other_address() -> anyhow::Result<()> {
-    others_get_in(spin(), &[], true).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

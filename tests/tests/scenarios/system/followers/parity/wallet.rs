@@ -1,4 +1,4 @@
-//! A wallet works against a follower of the second tier as against a node.
+//! What a wallet needs of a pool: transactions, pending nonces, refusals and notifications.
 
 use alloy_primitives::{Address, U256};
 use anyhow::{Context, ensure};
@@ -8,8 +8,9 @@ use axolotl_client::{
 };
 use axolotl_common::genesis::DEV_CHAIN_ID;
 use axolotl_tests::{
+    application::Application,
+    checks,
     cluster::{CALL, START},
-    followers::Follower,
     load::FEES,
     wait,
 };
@@ -17,8 +18,6 @@ use futures::{SinkExt, StreamExt};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 use tokio_tungstenite::{connect_async, tungstenite::Message};
-
-use super::start_chain;
 
 /// Transfers that are sent without waiting for a receipt.
 const IN_A_ROW: u64 = 8;
@@ -49,42 +48,42 @@ async fn mined(node: &JsonRpc, signed: &Signed) -> anyhow::Result<Value> {
     Ok(receipt)
 }
 
-async fn sends_in_a_row(follower: &JsonRpc, account: &Account) -> anyhow::Result<()> {
+async fn sends_in_a_row(entry_point: &JsonRpc, account: &Account) -> anyhow::Result<()> {
     let mut sent = Vec::new();
     for expected in 0..IN_A_ROW {
-        let nonce = follower.pending_nonce(account.address()).await?;
+        let nonce = entry_point.pending_nonce(account.address()).await?;
         ensure!(nonce == expected, "nonce {nonce} after {expected} sends");
         let signed = transfer(account, nonce, 1);
-        follower.send_raw(&signed.raw).await?;
+        entry_point.send_raw(&signed.raw).await?;
         sent.push(signed);
     }
     let request = json!([{ "from": account.address(), "to": PAYEE, "value": "0x1" }]);
-    let filled = follower.call("eth_fillTransaction", request).await?;
+    let filled = entry_point.call("eth_fillTransaction", request).await?;
     let nonce = quantity(&filled["tx"]["nonce"]);
     ensure!(nonce == Some(IN_A_ROW), "{filled}");
     for signed in &sent {
-        mined(follower, signed).await?;
+        mined(entry_point, signed).await?;
     }
-    let nonce = follower.nonce(account.address()).await?;
+    let nonce = entry_point.nonce(account.address()).await?;
     ensure!(nonce == IN_A_ROW, "{nonce} transfers are final");
     Ok(())
 }
 
-async fn sees_a_nonce_gap(follower: &JsonRpc, account: &Account) -> anyhow::Result<()> {
+async fn sees_a_nonce_gap(entry_point: &JsonRpc, account: &Account) -> anyhow::Result<()> {
     let (first, second) = (transfer(account, 0, 1), transfer(account, 1, 1));
-    follower.send_raw(&second.raw).await?;
+    entry_point.send_raw(&second.raw).await?;
     let sender = json!([account.address()]);
-    let pool = follower.call("txpool_contentFrom", sender).await?;
+    let pool = entry_point.call("txpool_contentFrom", sender).await?;
     ensure!(pool["queued"]["1"]["hash"] == json!(second.hash), "{pool}");
-    let waiting = follower.by_hash("eth_getTransactionByHash", second.hash);
+    let waiting = entry_point.by_hash("eth_getTransactionByHash", second.hash);
     let waiting = waiting.await?.context("the transaction is unknown")?;
     ensure!(waiting["blockNumber"].is_null(), "{waiting}");
-    let nonce = follower.pending_nonce(account.address()).await?;
+    let nonce = entry_point.pending_nonce(account.address()).await?;
     ensure!(nonce == 0, "nonce {nonce} skips the gap");
 
-    follower.send_raw(&first.raw).await?;
-    let receipt = mined(follower, &second).await?;
-    let found = follower.by_hash("eth_getTransactionByHash", second.hash);
+    entry_point.send_raw(&first.raw).await?;
+    let receipt = mined(entry_point, &second).await?;
+    let found = entry_point.by_hash("eth_getTransactionByHash", second.hash);
     let found = found.await?.context("the transaction is unknown")?;
     ensure!(found["blockHash"] == receipt["blockHash"], "{found}");
     Ok(())
@@ -92,11 +91,11 @@ async fn sees_a_nonce_gap(follower: &JsonRpc, account: &Account) -> anyhow::Resu
 
 /// `used` has a nonce that is taken.
 async fn is_refused_as_by_the_node(
-    follower: &JsonRpc,
+    entry_point: &JsonRpc,
     node: &JsonRpc,
     used: &Signed,
 ) -> anyhow::Result<()> {
-    let refusal = follower.send_raw(&used.raw).await;
+    let refusal = entry_point.send_raw(&used.raw).await;
     ensure!(
         matches!(&refusal, Err(RpcError::Refused { reason: Some(reason), .. }) if reason == "nonce_too_low"),
         "{refusal:?}"
@@ -107,7 +106,11 @@ async fn is_refused_as_by_the_node(
 }
 
 /// Mixes local calls, forwarded ones, and a forwarded one that is refused.
-async fn sends_a_batch(follower: &JsonRpc, account: &Account, used: &Signed) -> anyhow::Result<()> {
+async fn sends_a_batch(
+    entry_point: &JsonRpc,
+    account: &Account,
+    used: &Signed,
+) -> anyhow::Result<()> {
     let signed = transfer(account, 0, 1);
     let batch = json!([
         call(1, "eth_chainId", json!([])),
@@ -117,7 +120,7 @@ async fn sends_a_batch(follower: &JsonRpc, account: &Account, used: &Signed) -> 
     ]);
     let http = axolotl_service::http_client::builder();
     let http = http.no_proxy().timeout(CALL).build()?;
-    let response = http.post(follower.url()).json(&batch).send().await?;
+    let response = http.post(entry_point.url()).json(&batch).send().await?;
     let answers: Vec<Value> = response.json().await?;
     ensure!(
         answers.len() == 4
@@ -127,23 +130,27 @@ async fn sends_a_batch(follower: &JsonRpc, account: &Account, used: &Signed) -> 
             && quantity(&answer_to(&answers, 4)?["result"]) == Some(0),
         "{answers:?}"
     );
-    mined(follower, &signed).await.map(drop)
+    mined(entry_point, &signed).await.map(drop)
 }
 
-async fn sends_and_waits(follower: &JsonRpc, account: &Account) -> anyhow::Result<()> {
+async fn sends_and_waits(entry_point: &JsonRpc, account: &Account) -> anyhow::Result<()> {
     let signed = transfer(account, 0, 1);
     let method = "eth_sendRawTransactionSync";
-    let receipt = follower.call(method, json!([signed.raw])).await?;
-    let own = mined(follower, &signed).await?;
+    let receipt = entry_point.call(method, json!([signed.raw])).await?;
+    let own = mined(entry_point, &signed).await?;
     ensure!(receipt == own, "{receipt} is not {own}");
     Ok(())
 }
 
-/// A transfer that is sent to the node shows in the follower's subscriptions and in its pending filter.
-async fn is_notified(follower: &JsonRpc, node: &JsonRpc, account: &Account) -> anyhow::Result<()> {
-    let filter = follower.call("eth_newPendingTransactionFilter", json!([]));
+/// A transfer that is sent to the node shows in the entry point's subscriptions and in its pending filter.
+async fn is_notified(
+    entry_point: &JsonRpc,
+    node: &JsonRpc,
+    account: &Account,
+) -> anyhow::Result<()> {
+    let filter = entry_point.call("eth_newPendingTransactionFilter", json!([]));
     let filter = filter.await?;
-    let (mut socket, _) = connect_async(follower.url().replace("http://", "ws://")).await?;
+    let (mut socket, _) = connect_async(entry_point.url().replace("http://", "ws://")).await?;
     let both = json!([
         call(1, "eth_subscribe", json!(["newHeads"])),
         call(2, "eth_subscribe", json!(["newPendingTransactions"])),
@@ -157,7 +164,7 @@ async fn is_notified(follower: &JsonRpc, node: &JsonRpc, account: &Account) -> a
 
     let signed = transfer(account, 0, 1);
     node.send_raw(&signed.raw).await?;
-    let (hash, receipt) = (json!(signed.hash), mined(follower, &signed).await?);
+    let (hash, receipt) = (json!(signed.hash), mined(entry_point, &signed).await?);
     let (mut has_head, mut has_hash) = (false, false);
     let notified = timeout(START, async {
         while !(has_head && has_hash) {
@@ -177,7 +184,7 @@ async fn is_notified(follower: &JsonRpc, node: &JsonRpc, account: &Account) -> a
         .with_context(|| format!("notified of the block: {has_head}, of the hash: {has_hash}"))??;
 
     wait::until("the hash in the filter", START, async || {
-        let changes = follower.call("eth_getFilterChanges", json!([filter]));
+        let changes = entry_point.call("eth_getFilterChanges", json!([filter]));
         let changes = changes.await?;
         let has_it = changes.as_array().is_some_and(|all| all.contains(&hash));
         ensure!(has_it, "{changes}");
@@ -186,20 +193,21 @@ async fn is_notified(follower: &JsonRpc, node: &JsonRpc, account: &Account) -> a
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_wallet_works_against_a_follower_of_the_second_tier() -> anyhow::Result<()> {
-    let mut cluster = start_chain(4).await?;
-    let node = cluster.rpc("node1")?;
-    let [_, second] = Follower::two_tiers(&mut cluster, &node).await?;
-    let follower = second.client();
+/// Checks that a wallet works at an entry point as it does at `node`, a validator.
+pub(super) async fn works(entry_point: &JsonRpc, node: &JsonRpc) -> anyhow::Result<()> {
+    let new_account = async || anyhow::Ok(Application::funded(entry_point).await?.account);
 
-    sends_in_a_row(follower, &Account::dev(0)).await?;
-    sees_a_nonce_gap(follower, &Account::dev(1)).await?;
-    let used = transfer(&Account::dev(0), 0, 2);
-    is_refused_as_by_the_node(follower, &node, &used).await?;
-    sends_a_batch(follower, &Account::dev(2), &used).await?;
-    sends_and_waits(follower, &Account::dev(3)).await?;
-    is_notified(follower, &node, &Account::dev(4)).await?;
-    second.answers_like(&node).await?;
-    cluster.finish().await
+    let sender = new_account().await?;
+    sends_in_a_row(entry_point, &sender).await?;
+    sees_a_nonce_gap(entry_point, &new_account().await?).await?;
+
+    let used = transfer(&sender, 0, 2);
+    is_refused_as_by_the_node(entry_point, node, &used).await?;
+    sends_a_batch(entry_point, &new_account().await?, &used).await?;
+    sends_and_waits(entry_point, &new_account().await?).await?;
+
+    // The node refuses a transfer until it has the block that funds the sender.
+    let sender = new_account().await?;
+    checks::reach(node, entry_point.block_number().await?).await?;
+    is_notified(entry_point, node, &sender).await
 }
