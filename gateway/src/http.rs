@@ -11,7 +11,7 @@ use axolotl_jsonrpc::error::RpcError;
 use axolotl_service::{
     besu_probe::besu_probe,
     http_server::{
-        Body, BodyError, Connection,
+        Body, Connection,
         websocket::{is_requested, upgrade},
     },
     rpc_access::{Grant, challenge},
@@ -212,15 +212,7 @@ async fn read_body(
 ) -> Result<Body, (StatusCode, RpcError)> {
     let (mut body, deadline) = (request.into_body(), Instant::now() + BODY_TIMEOUT);
     let read = gateway.bodies.read(&mut body, max_bytes, deadline, None);
-    read.await.map_err(|error| {
-        let status = match error {
-            BodyError::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
-            BodyError::Late => StatusCode::REQUEST_TIMEOUT,
-            BodyError::Broken(_) => StatusCode::BAD_REQUEST,
-            BodyError::NoBytesLeft => StatusCode::SERVICE_UNAVAILABLE,
-        };
-        (status, RpcError::limit(error.to_string()))
-    })
+    read.await.map_err(|error| RpcError::unread_body(&error))
 }
 
 /// Answers JSON-RPC.

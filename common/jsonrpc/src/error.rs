@@ -4,9 +4,13 @@ use std::time::Duration;
 
 use alloy_primitives::{B256, Bytes, U256, hex};
 use axolotl_service::{
-    http_server::websocket::{CloseCode, End, Stop},
+    http_server::{
+        BodyError,
+        websocket::{CloseCode, End, Stop},
+    },
     request_id::RequestId,
 };
+use hyper::StatusCode;
 use serde_json::{Value, json};
 
 /// Kinds of errors, with the codes of JSON-RPC 2.0, EIP-1474 and geth.
@@ -144,6 +148,20 @@ impl RpcError {
             "The transaction was added to the transaction pool but wasn't processed in {waited:?}"
         );
         Self::new(ErrorKind::NotMined, text).with_data(hash.into())
+    }
+
+    /// Returns the HTTP status and the error for a request whose body was not read to its end.
+    pub fn unread_body(cause: &BodyError) -> (StatusCode, Self) {
+        let text = cause.to_string();
+        match cause {
+            BodyError::TooLarge { max_bytes } => {
+                let text = format!("request too large: at most {max_bytes} bytes");
+                (StatusCode::PAYLOAD_TOO_LARGE, Self::invalid_request(text))
+            }
+            BodyError::Late => (StatusCode::REQUEST_TIMEOUT, Self::timeout(text)),
+            BodyError::Broken(_) => (StatusCode::BAD_REQUEST, Self::invalid_request(text)),
+            BodyError::NoBytesLeft => (StatusCode::SERVICE_UNAVAILABLE, Self::limit(text)),
+        }
     }
 
     /// The error of another node, for a call that was forwarded there.

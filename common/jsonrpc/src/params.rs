@@ -67,6 +67,12 @@ impl<'a> Params<'a> {
         Ok(())
     }
 
+    /// Returns all parameters as they came, for a server that leaves their check to another.
+    pub fn values(&self) -> Result<Vec<serde_json::Value>, RpcError> {
+        let value = |index| Ok(self.optional(index)?.unwrap_or_default());
+        (0..self.0.len()).map(value).collect()
+    }
+
     /// The parameter at `index`, which must be there.
     pub fn required<T: Deserialize<'a>>(&self, index: usize) -> Result<T, RpcError> {
         self.optional(index)?.ok_or_else(|| {

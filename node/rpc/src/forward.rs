@@ -193,9 +193,7 @@ impl Forwarder {
             _ => return None,
         };
         let relayed = async {
-            params.at_most(2)?;
-            let mut values: Vec<Option<Value>> = vec![params.optional(0)?, params.optional(1)?];
-            while values.pop_if(|last| last.is_none()).is_some() {}
+            let values = params.values()?;
             let result: Box<RawValue> =
                 ask(&*self.upstream, method, json!(values), max_bytes).await?;
             rpc.json(&result)

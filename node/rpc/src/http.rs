@@ -14,7 +14,7 @@ use axolotl_jsonrpc::{merged::MERGED_HEADER, methods::routing};
 use axolotl_service::{
     besu_probe::besu_probe,
     http_server::{
-        Body, BodyError, Connection, HttpServer,
+        Body, Connection, HttpServer,
         websocket::{is_requested, upgrade},
     },
     prefer::prefers_minimal,
@@ -86,11 +86,11 @@ fn routes(rpc: Arc<Rpc>) -> Router {
             Arc::clone(&rpc),
             heads::around,
         ))
+        .route("/liveness", get(async || besu_probe(true)))
+        .route("/readiness", get(readiness))
         .layer(cors)
         .route(SNAPSHOT_PATH, get(snapshot::stream))
         .route(BLOCKS_PATH, get(block_stream::stream))
-        .route("/liveness", get(async || besu_probe(true)))
-        .route("/readiness", get(readiness))
         .with_state(rpc)
 }
 
@@ -316,19 +316,7 @@ async fn read_body(rpc: &Rpc, request: Request) -> Result<Body, Response> {
         .bodies
         .read(&mut body, limits.max_body_bytes, deadline, None);
     read.await.map_err(|error| {
-        let text = error.to_string();
-        let (status, error) = match error {
-            BodyError::TooLarge { max_bytes } => (
-                StatusCode::PAYLOAD_TOO_LARGE,
-                RpcError::invalid_request(format!("request too large: at most {max_bytes} bytes")),
-            ),
-            BodyError::Late => (StatusCode::REQUEST_TIMEOUT, RpcError::timeout(text)),
-            BodyError::Broken(_) => (StatusCode::BAD_REQUEST, RpcError::invalid_request(text)),
-            BodyError::NoBytesLeft => (
-                StatusCode::SERVICE_UNAVAILABLE,
-                RpcError::limit("the node is busy, try again".into()),
-            ),
-        };
+        let (status, error) = RpcError::unread_body(&error);
         refuse(status, error)
     })
 }
