@@ -38,12 +38,13 @@ async fn start_chain() -> anyhow::Result<Cluster> {
 }
 
 /// Returns the settings of entry points that restrict tokens, origins and methods.
-/// `tests/parity/test_access.py` relies on these values.
+/// `tests/parity` relies on these values.
 fn guarded(credentials: &Credentials, jwt_secret_file: &str) -> Settings {
     let tokens = credentials.tokens();
     let all_but_traces = "eth_,net_,web3_,rpc_,txpool_,axolotl_,debug_,ots_,erigon_";
 
     Settings::default()
+        .at_gateways("DEV_ACCOUNTS", "never")
         .everywhere("RPC_CORS", "https://app.example")
         .at_gateways("GATEWAY_TOKEN_FILE", &tokens)
         .at_followers("RPC_TOKEN_FILE", &tokens)
