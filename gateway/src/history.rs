@@ -30,7 +30,7 @@ use alloy_primitives::U64;
 use axolotl_common::{Height, Origin, head_mark::HeadMark};
 use axolotl_jsonrpc::{
     error::{ErrorKind, RpcError},
-    reasons::{BLOCK_NOT_HELD, HISTORY_UNAVAILABLE, STATE_NOT_HELD},
+    reasons::{BLOCK_NOT_HELD, HISTORY_UNAVAILABLE, NO_UPSTREAM, STATE_NOT_HELD},
 };
 use axolotl_service::{http_client::Trust, http_server::Connections};
 use futures::future::{BoxFuture, Either, select};
@@ -153,7 +153,11 @@ impl History {
             _ => relay.relay(&call.text, &Route::Validate, seen).await,
         };
         let reply = reply.prefetch().await;
-        if is_final(&reply, plan) {
+
+        // A follower that reaches no upstream says so, and cannot ask one for old blocks either.
+        let is_cut_off = |refusal: Refused| refusal.reason() == NO_UPSTREAM;
+        let has_no_source = self.is_of_upstreams && reply.refusal().is_some_and(is_cut_off);
+        if has_no_source || is_final(&reply, plan) {
             return Ok(reply);
         }
         match plan {

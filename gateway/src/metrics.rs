@@ -144,7 +144,7 @@ impl Series {
         catalog.gauge(
             "axolotl_gateway_warnings",
             &[],
-            "Conditions that need an operator; `/status` lists them",
+            "Conditions that need an operator; the log of a gateway or follower names them, and a gateway's `/status`",
             self.warnings.clone(),
         );
         catalog.gauge(

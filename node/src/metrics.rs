@@ -18,6 +18,7 @@ use axolotl_common::{
 };
 use axolotl_consensus::BlockProposalFault;
 use axolotl_engine::engine::EngineMetrics;
+use axolotl_gateway::EmbeddedMetrics;
 use axolotl_metrics::{Catalog, Declaration, declarations, spans::Spans};
 use axolotl_rpc::RpcMetrics;
 use axolotl_service::{proc_fs, rpc_access::TokenMetrics, tls::Expiry};
@@ -332,6 +333,7 @@ pub fn declared() -> Vec<Declaration> {
         Spans::default().declare(catalog);
         Expiry::default().declare(catalog);
         TokenMetrics::default().declare(catalog);
+        EmbeddedMetrics::default().declare(catalog);
     })
 }
 

@@ -155,6 +155,11 @@ impl Follower {
         self.client.url()
     }
 
+    /// Returns the URL of its probes and metrics.
+    pub fn http_url(&self) -> String {
+        format!("http://127.0.0.1:{}", self.node.http)
+    }
+
     /// Returns the most memory that the process has held, bytes.
     ///
     /// # Errors

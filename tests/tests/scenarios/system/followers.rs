@@ -5,6 +5,7 @@
 //! | `tiers` | twenty followers in two tiers, on a chain with owners, TLS and tokens (`consortium`) |
 //! | `lies` | an upstream that alters its answers, stalls or sends without end (`proxy`) |
 //! | `parity` | the client suites at gateways and followers, and a comparison of their answers |
+//! | `front` | the gateway's code inside a follower: old history from upstreams, settings, warnings |
 //! | `joining` | state sync, backfill, restarts, and what a new follower trusts |
 //! | `own_blocks` | a follower that returns far behind, or to upstreams that have pruned |
 //! | `changes` | an EVM fork, and a validator set without any of the first validators |
@@ -17,6 +18,7 @@
 mod access;
 mod changes;
 mod consortium;
+mod front;
 mod joining;
 mod lies;
 mod own_blocks;

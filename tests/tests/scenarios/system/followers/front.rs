@@ -1,0 +1,177 @@
+//! What is particular to the gateway's code inside a follower: its settings, its warnings, and old
+//! history from an upstream. `parity` compares the rest with a gateway.
+
+use std::time::{Duration, Instant};
+
+use alloy_primitives::{Address, B256, U256};
+use anyhow::{Context, ensure};
+use axolotl_client::{
+    accounts::{Account, Signed},
+    json_rpc::{JsonRpc, RpcError},
+};
+use axolotl_common::genesis::DEV_CHAIN_ID;
+use axolotl_tests::{
+    Cluster, Timers,
+    cluster::{CALL, START},
+    files::{self, HIGH_ORIGIN},
+    followers::{Follower, genesis_hash},
+    load::FEES,
+    wait,
+};
+use serde_json::{Value, json};
+
+use super::{start_chain, timing};
+use crate::system::moving_in::{Migration, Source};
+
+/// A delay that no load on the machine can be mistaken for.
+const LONG_DELAY: Duration = Duration::from_secs(5);
+
+fn transfer(account: &Account, nonce: u64) -> Signed {
+    let payee = Address::repeat_byte(0x7e);
+    account.transfer(DEV_CHAIN_ID, nonce, payee, U256::from(1), FEES)
+}
+
+/// Starts a chain that continues one of which no node is left.
+async fn start_moved_chain() -> anyhow::Result<Cluster> {
+    Cluster::start_with_template(1, Timers::Short, |template| {
+        files::set_origin(template, HIGH_ORIGIN);
+        template["axolotl"] = json!({ "timing": timing(), "development": true });
+    })
+    .await
+}
+
+async fn start_follower_with(
+    cluster: &mut Cluster,
+    upstream: &JsonRpc,
+    name: &str,
+    value: &str,
+) -> anyhow::Result<Follower> {
+    let follower = Follower::new(cluster, "follower", &[upstream.url()])?
+        .with("GENESIS_HASH", genesis_hash(upstream).await?)
+        .with(name, value)
+        .started(cluster)?;
+    follower.wait_ready().await?;
+    Ok(follower)
+}
+
+async fn ensure_not_held(follower: &JsonRpc, method: &str, params: Value) -> anyhow::Result<()> {
+    let answer = follower.call(method, params).await;
+    ensure!(
+        matches!(&answer, Err(RpcError::Refused { reason: Some(reason), .. }) if reason == "block_not_held"),
+        "{method}: {answer:?}"
+    );
+    Ok(())
+}
+
+/// Polls for a receipt as a client with this user agent. Any error ends the wait.
+async fn await_receipt(url: &str, user_agent: &str, hash: B256) -> anyhow::Result<()> {
+    let http = axolotl_service::http_client::builder();
+    let http = http.no_proxy().user_agent(user_agent);
+    let http = http.timeout(LONG_DELAY + CALL).build()?;
+    let method = "eth_getTransactionReceipt";
+    let call = json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": [hash] });
+
+    let answer = wait::until("a receipt or an error", START, async || {
+        let answer: Value = http.post(url).json(&call).send().await?.json().await?;
+        ensure!(answer.get("result") != Some(&Value::Null), "none yet");
+        Ok(answer)
+    })
+    .await?;
+    ensure!(answer["result"]["status"] == "0x1", "{answer}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_history_url_two_tiers_serve_the_old_history_of_their_gateway() -> anyhow::Result<()>
+{
+    let mut moved = Box::pin(Migration::perform(Source::Rpc, 0, 1)).await?;
+    let history_url = moved.history_url.clone();
+    let cluster = moved.cluster();
+    let settings = [("HISTORY_URL", history_url.as_str())];
+    let port = axolotl_tests::ports::free_port()?;
+    let gateway = cluster.start_gateway_with(port, &settings).await?;
+
+    let followers = Follower::two_tiers(cluster, &gateway).await?;
+    for follower in &followers {
+        moved.check_at(follower.client()).await?;
+    }
+
+    moved.stop_old_node().await?;
+    for (method, params, _) in &moved.recorded {
+        ensure_not_held(followers[1].client(), method, params.clone()).await?;
+    }
+    moved.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_any_old_node_an_unknown_hash_gets_an_error_but_a_new_transaction_its_receipt()
+-> anyhow::Result<()> {
+    let mut cluster = start_moved_chain().await?;
+    let node = cluster.rpc("node1")?;
+    let [_, second] = Follower::two_tiers(&mut cluster, &node).await?;
+    let follower = second.client();
+
+    let unknown = B256::repeat_byte(0x77);
+    ensure_not_held(follower, "eth_getTransactionReceipt", json!([unknown])).await?;
+    ensure_not_held(follower, "eth_getTransactionByHash", json!([unknown])).await?;
+    ensure_not_held(follower, "eth_getBlockByHash", json!([unknown, false])).await?;
+    ensure_not_held(follower, "eth_getBlockByNumber", json!(["0x7", false])).await?;
+
+    // The follower never sees this one sent, and the gap in the nonces keeps it in the pool.
+    let sender = Account::dev(0);
+    let waiting = transfer(&sender, 1);
+    node.send_raw(&waiting.raw).await?;
+    let receipt = follower.by_hash("eth_getTransactionReceipt", waiting.hash);
+    let receipt = receipt.await.context("a pending transaction")?;
+    ensure!(receipt.is_none(), "{receipt:?}");
+
+    let first = transfer(&sender, 0);
+    follower.send_raw(&first.raw).await?;
+    await_receipt(second.url(), "wallet", first.hash).await?;
+    await_receipt(second.url(), "wallet", waiting.hash).await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_warns_of_an_old_node_that_lacks_the_old_chain() -> anyhow::Result<()> {
+    let mut cluster = start_moved_chain().await?;
+    let node = cluster.rpc("node1")?;
+    let follower = start_follower_with(&mut cluster, &node, "HISTORY_URL", node.url()).await?;
+
+    wait::until("the warning", START, async || {
+        let log = cluster.log(follower.label())?;
+        ensure!(log.contains("history_unreachable"), "not in the log");
+        let warnings = cluster.metric_at(&follower.http_url(), "axolotl_gateway_warnings");
+        let warnings = warnings.await?;
+        ensure!(warnings == 1, "{warnings} warnings");
+        Ok(())
+    })
+    .await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn receipt_delay_holds_a_receipt_back_only_from_a_client_that_may_cache_its_nonce()
+-> anyhow::Result<()> {
+    let mut cluster = start_chain(1).await?;
+    let node = cluster.rpc("node1")?;
+    let delay = format!("{LONG_DELAY:?}");
+    let follower = start_follower_with(&mut cluster, &node, "RECEIPT_DELAY", &delay).await?;
+
+    let sender = Account::dev(0);
+    let read_at = Instant::now();
+    let nonce = follower.client().pending_nonce(sender.address()).await?;
+    let signed = transfer(&sender, nonce);
+    follower.client().send_raw(&signed.raw).await?;
+
+    await_receipt(follower.url(), "web3.py/7.13.0", signed.hash).await?;
+    let uncached = read_at.elapsed();
+    await_receipt(follower.url(), "Mozilla/5.0", signed.hash).await?;
+    let cached = read_at.elapsed();
+
+    ensure!(
+        uncached < LONG_DELAY && cached >= LONG_DELAY,
+        "web3.py waited {uncached:?}, and a browser {cached:?}"
+    );
+    cluster.finish().await
+}
