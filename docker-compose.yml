@@ -53,6 +53,8 @@ x-gateway-settings: &gateway-settings
   HISTORY_URL:
   LOG_FORMAT:
   NODE_ENV:
+  NO_PROXY:
+  OUTBOUND_PROXY:
   READ_TOKEN_FILE:
   RECEIPT_DELAY:
   RPC_CORS:

@@ -66,9 +66,7 @@ impl ServiceKind {
     pub(crate) fn run(self, line: Line) -> anyhow::Result<ExitCode> {
         match self {
             Self::Node => start::<NodeArgs>("node", line, axolotl_node::process::run),
-            Self::Gateway => {
-                start::<GatewayArgs>("gateway", line, |config, _| axolotl_gateway::run(config))
-            }
+            Self::Gateway => start::<GatewayArgs>("gateway", line, axolotl_gateway::run),
             Self::Registry => start::<ServeArgs>(
                 "registry serve",
                 line,
@@ -112,8 +110,9 @@ fn start<S: Service>(
                 &help,
                 |name| sources.catalogue.has(S::ROLE, name),
             );
+            let warnings = [S::warnings(&config), unread].concat();
             drop(settings);
-            return Ok(run(config, &unread));
+            return Ok(run(config, &warnings));
         }
         read => read.err().unwrap_or_default(),
     };

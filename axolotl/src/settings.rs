@@ -10,10 +10,13 @@ use axolotl_gateway::GatewayArgs;
 use axolotl_node::config::NodeArgs;
 use axolotl_registry_server::config::ServeArgs;
 use axolotl_settings::{
-    Catalogue, Line, Role, Service, SettingsFile, Sources, Values, catalogue::command_of, value,
+    Catalogue, Line, Role, SettingsFile, Sources, Values, catalogue::command_of, value,
 };
 use axolotl_tools::{
-    backup::credentials_fault, local::Environment, locate::ChainArgs, settings::Settings,
+    backup::credentials_fault,
+    local::Environment,
+    locate::ChainArgs,
+    settings::{Settings, Validation},
     up::UpArgs,
 };
 use clap::{Arg, Args};
@@ -85,23 +88,22 @@ pub(crate) fn load(line: &Line) -> anyhow::Result<Settings> {
     if sources.is_in_compose {
         sources.relocate(Path::new(STAGED));
     }
-    Ok(Settings { sources, faults })
+    Ok(Settings { sources, validate })
 }
 
-/// Returns the faults that a role's start finds in exactly these values.
-fn faults(role: Role, values: &Values, sources: &Sources) -> Vec<String> {
-    let faults = match role {
-        Role::Registry => ServeArgs::read(values, sources).err(),
-        Role::Gateway => GatewayArgs::read(values, sources).err(),
-        Role::Node => NodeArgs::read(values, sources).err(),
-        Role::Launcher => UpArgs::read(values, sources).err(),
-        Role::Client => None,
+/// Returns what a role's start finds in exactly these values.
+fn validate(role: Role, values: &Values, sources: &Sources) -> Validation {
+    let mut found = match role {
+        Role::Registry => Validation::of::<ServeArgs>(values, sources),
+        Role::Gateway => Validation::of::<GatewayArgs>(values, sources),
+        Role::Node => Validation::of::<NodeArgs>(values, sources),
+        Role::Launcher => Validation::of::<UpArgs>(values, sources),
+        Role::Client => Validation::default(),
     };
-    let mut lines = faults.unwrap_or_default().lines;
     if role == Role::Registry {
-        lines.extend(credentials_fault(values, sources));
+        found.faults.extend(credentials_fault(values, sources));
     }
-    lines
+    found
 }
 
 #[cfg(test)]

@@ -11,9 +11,11 @@ use std::{
 use axolotl_common::tokens::ca_hash_in;
 use axolotl_service::{
     http_client::Trust,
+    http_url,
     origins::Origins,
+    outbound::{Outbound, ProxyUrl},
     registry_urls::RegistryUrls,
-    rpc_access::{AllowedMethods, RpcAccess, TokenFile},
+    rpc_access::{AllowedMethods, Exposure, Republishing, RpcAccess, TokenFile},
     telemetry::{LogFormat, parse_filter},
     tls::ServerTls,
 };
@@ -68,12 +70,18 @@ pub struct GatewayArgs {
         value_delimiter = ',',
         value_name = "URLS"
     )]
-    #[arg(add = Unused::WIRING)]
+    #[arg(value_parser = value::text("URLs such as http://10.0.0.1:8545, separated by commas", is_http_url), add = Unused::WIRING)]
     pub nodes: Vec<String>,
     /// JSON-RPC URL of a frozen node of the chain that this one continues; it serves the blocks before the genesis.
     #[arg(long, env = "HISTORY_URL", value_name = "URL", add = Secret)]
-    #[arg(value_parser = value::expecting("http://host:port or https://host/path", HistoryUrl::parse))]
+    #[arg(value_parser = value::expecting("one URL, http://host:port or https://host/path", HistoryUrl::parse))]
     pub history_url: Option<HistoryUrl>,
+    /// HTTP proxy for calls to HISTORY_URL, such as http://NAME:PASSWORD@proxy:3128. No other traffic uses it.
+    #[arg(long, env = "OUTBOUND_PROXY", value_name = "URL", add = Secret)]
+    pub outbound_proxy: Option<ProxyUrl>,
+    /// Hosts, domains and networks that are reached without OUTBOUND_PROXY, comma-separated.
+    #[arg(long, env = "NO_PROXY", value_name = "HOSTS")]
+    pub no_proxy: Option<String>,
     /// Maximum size in MiB of a response with data from HISTORY_URL.
     #[arg(
         long,
@@ -162,6 +170,10 @@ pub struct GatewayArgs {
     pub log: String,
 }
 
+fn is_http_url(text: &str) -> bool {
+    http_url::parse(text).is_some()
+}
+
 /// When the gateway signs for the development accounts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DevAccounts {
@@ -178,10 +190,9 @@ pub enum DevAccounts {
 pub struct HistoryUrl(pub(crate) Url);
 
 impl HistoryUrl {
-    /// Reads an HTTP or HTTPS URL.
+    /// Reads one HTTP or HTTPS URL.
     pub fn parse(text: &str) -> Option<Self> {
-        let url = Url::parse(text).ok()?;
-        matches!(url.scheme(), "http" | "https").then_some(Self(url))
+        http_url::parse(text).map(Self)
     }
 }
 
@@ -195,6 +206,7 @@ impl fmt::Debug for HistoryUrl {
 #[derive(Clone, Debug)]
 pub(crate) struct HistoryConfig {
     pub(crate) url: HistoryUrl,
+    pub(crate) outbound: Outbound,
     pub(crate) max_answer_bytes: usize,
     pub(crate) max_logs: usize,
 }
@@ -223,6 +235,21 @@ pub struct Config {
     pub(crate) is_pod: bool,
 }
 
+impl Config {
+    /// Returns the warning of a gateway that passes a private chain on without a token.
+    pub(crate) fn republishing(&self) -> Option<Republishing> {
+        let nodes = Vec::from_iter(self.nodes.iter().filter_map(|url| http_url::parse(url)));
+        let exposure = Exposure {
+            sends_token: self.node_token.is_some(),
+            sources: nodes.iter().collect(),
+            address: self.listen.ip(),
+            access: &self.access,
+            token_setting: "GATEWAY_TOKEN_FILE",
+        };
+        exposure.republishing()
+    }
+}
+
 /// Reads the nodes' token file, and checks that the gateway can work with the token that it would send.
 fn node_token(path: &Path, faults: &mut Faults) -> Option<TokenFile> {
     let file = faults.load("RPC_TOKEN_FILE", Some(path), TokenFile::open)?;
@@ -237,6 +264,14 @@ fn node_token(path: &Path, faults: &mut Faults) -> Option<TokenFile> {
 impl Service for GatewayArgs {
     const ROLE: Role = Role::Gateway;
     type Config = Config;
+
+    fn warnings(config: &Config) -> Vec<String> {
+        config
+            .republishing()
+            .iter()
+            .map(ToString::to_string)
+            .collect()
+    }
 
     fn validate(self, sources: &Sources, faults: &mut Faults) -> Option<Config> {
         let default = DEFAULT_REGISTRY_URL
@@ -260,6 +295,7 @@ impl Service for GatewayArgs {
             nodes: self.nodes,
             history: self.history_url.map(|url| HistoryConfig {
                 url,
+                outbound: Outbound::new(self.outbound_proxy, self.no_proxy.as_deref()),
                 max_answer_bytes: usize::from(self.rpc_max_answer_mib) << 20,
                 max_logs: self.rpc_max_logs.unwrap_or(usize::MAX),
             }),

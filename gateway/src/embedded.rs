@@ -18,6 +18,7 @@ use axolotl_service::{
     http_client::Trust,
     http_server::Connections,
     origins::Origins,
+    outbound::Outbound,
     rpc_access::{Grant, RpcAccess},
     tls::Expiry,
 };
@@ -68,6 +69,8 @@ pub struct EmbeddedConfig {
     pub history_url: Option<HistoryUrl>,
     /// Whose certificates count for that node, beside the system's.
     pub trust: Trust,
+    /// The proxy on the way to the old node.
+    pub outbound: Outbound,
     /// The upstreams, which are asked for old history if there is no such node.
     pub upstreams: OldEndpoints,
     /// Largest answer with old history, in bytes.
@@ -119,6 +122,8 @@ impl Embedded {
         let gateway = Gateway::assemble(
             relay,
             Parts {
+                // The follower's own status has this warning.
+                republishing: None,
                 origins: config.origins,
                 access: config.access,
                 receipt_delay: config.receipt_delay,
@@ -226,6 +231,7 @@ fn old_history(
 
     if let Some(url) = config.history_url.clone() {
         let named = HistoryConfig {
+            outbound: config.outbound.clone(),
             url,
             max_answer_bytes,
             max_logs,

@@ -23,7 +23,7 @@ use axolotl_service::{
     },
     origins::Origins,
     request_id::RequestId,
-    rpc_access::{Grant, RpcAccess},
+    rpc_access::{Grant, Republishing, RpcAccess},
 };
 use axolotl_shares::ClientPath;
 use bytes::Bytes;
@@ -84,6 +84,7 @@ pub(crate) struct Caller {
 pub(crate) struct Parts {
     pub(crate) origins: Origins,
     pub(crate) access: RpcAccess,
+    pub(crate) republishing: Option<Republishing>,
     pub(crate) receipt_delay: Duration,
     pub(crate) dev_accounts: DevAccounts,
     /// The connections of clients. One that leaves its answer unread is closed to free memory.
@@ -95,6 +96,8 @@ pub(crate) struct Parts {
 pub(crate) struct Shared {
     pub(crate) origins: Origins,
     pub(crate) access: RpcAccess,
+    /// Not among the `warnings`: a public gateway may be intended, and must not raise an alert for ever.
+    pub(crate) republishing: Option<Republishing>,
     pub(crate) connections: Arc<Connections>,
     pub(crate) bodies: BodyBudget,
     pub(crate) sockets: SocketServer,
@@ -146,6 +149,7 @@ impl Gateway {
         let parts = Parts {
             origins: config.rpc_cors.clone(),
             access: config.access.clone(),
+            republishing: config.republishing(),
             receipt_delay: config.receipt_delay,
             dev_accounts: config.dev_accounts,
             connections,
@@ -174,6 +178,7 @@ impl Gateway {
         let shared = Arc::new(Shared {
             origins: parts.origins,
             access: parts.access,
+            republishing: parts.republishing,
             bodies,
             sockets,
             // The rest is left to HTTP.

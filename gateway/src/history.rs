@@ -76,7 +76,7 @@ impl History {
         connections: Arc<Connections>,
     ) -> reqwest::Result<Self> {
         let limits = Limits::new(config.max_answer_bytes, config.max_logs, connections);
-        let endpoint = OldEndpoint::named(&config.url, trust)?;
+        let endpoint = OldEndpoint::named(config, trust)?;
         let endpoints = Arc::new(move || vec![endpoint.clone()]);
         Ok(Self {
             old: OldNode::new(endpoints, limits.clone()),

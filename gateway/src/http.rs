@@ -101,11 +101,14 @@ async fn status(State(gateway): State<Gateway>) -> Response {
     let warnings = warnings
         .iter()
         .map(|warning| json!({ "code": warning.code(), "message": warning.to_string() }));
-    let status = json!({
+    let mut status = json!({
         "genesis_hash": gateway.relay.client.genesis(),
         "nodes": gateway.relay.nodes.count(),
         "warnings": warnings.collect::<Vec<_>>(),
     });
+    if let Some(warning) = gateway.republishing {
+        status["republishing"] = json!(warning.to_string());
+    }
     Json(status).into_response()
 }
 

@@ -23,9 +23,12 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 /// A Service sends connections to a pod for a moment after its SIGTERM. A `preStop` sleep would need Kubernetes 1.30.
 const POD_STOP_DELAY: Duration = Duration::from_secs(5);
 
-/// Runs the gateway until it is stopped by a signal.
-pub fn run(config: Config) -> ExitCode {
+/// Runs the gateway until it is stopped by a signal. `warnings` about its settings go to its log.
+pub fn run(config: Config, warnings: &[String]) -> ExitCode {
     telemetry::init(config.log_format, "", &config.log);
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
     // The usual limit is meant for programs without clients; if it stays, fewer find a place.
     let mut files = getrlimit(Resource::Nofile);
     files.current = files.maximum;
@@ -50,11 +53,6 @@ pub fn run(config: Config) -> ExitCode {
 async fn serve(config: Config) -> anyhow::Result<()> {
     let requested = signals::stop_requested()?;
     let tls = config.tls.clone();
-    if config.node_token.is_some() && config.access.token.is_none() && config.access.jwt.is_none() {
-        tracing::warn!(
-            "the nodes require a token, but this gateway serves anybody; set GATEWAY_TOKEN_FILE to close it"
-        );
-    }
     let address = config.listen;
     let listener = http_server::bind(address).map_err(|error| taken(address, &error))?;
     let address = listener.local_addr()?;

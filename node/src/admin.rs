@@ -12,7 +12,7 @@ use axolotl_common::{
 use axolotl_service::{
     host_names,
     http_server::{ConnectionLimits, Connections, HttpServer, share_of_open_files},
-    rpc_access::TokenFile,
+    rpc_access::{Republishing, TokenFile},
 };
 use axum::{
     Json, Router,
@@ -222,6 +222,7 @@ struct Admin {
     readiness: watch::Receiver<Readiness>,
     status: StatusSource,
     metrics: MetricsSource,
+    republishing: Option<Republishing>,
     /// The runtime that carries votes.
     runtime: Handle,
 }
@@ -247,6 +248,7 @@ pub fn router(
     status: StatusSource,
     metrics: MetricsSource,
     read_token: Option<TokenFile>,
+    republishing: Option<Republishing>,
 ) -> Router {
     Router::new()
         .route("/metrics", get(metrics_text))
@@ -261,6 +263,7 @@ pub fn router(
             readiness,
             status,
             metrics,
+            republishing,
             runtime: Handle::current(),
         })
 }
@@ -361,7 +364,18 @@ async fn metrics_text(State(admin): State<Admin>) -> Response {
     ([(header::CONTENT_TYPE, content_type)], (admin.metrics)()).into_response()
 }
 
+/// The body of `/status`. The warning is about this process, so it is not in [`NodeSelfStatus`], which gateways pass on.
+#[derive(Serialize)]
+struct StatusBody {
+    #[serde(flatten)]
+    status: NodeSelfStatus,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    republishing: Option<String>,
+}
+
 /// The node's own view of itself
+///
+/// A follower that passes a private chain on without a token adds `republishing`, a warning for people.
 #[utoipa::path(
     get, path = "/status", tag = "node",
     responses(
@@ -372,7 +386,14 @@ async fn metrics_text(State(admin): State<Admin>) -> Response {
 )]
 async fn node_status(State(admin): State<Admin>) -> Response {
     match (admin.status)() {
-        Some(status) => Json(status).into_response(),
+        Some(status) => {
+            let republishing = admin.republishing.as_ref().map(ToString::to_string);
+            Json(StatusBody {
+                status,
+                republishing,
+            })
+            .into_response()
+        }
         None => match admin.readiness.borrow().clone() {
             Readiness::Starting(why) => unavailable((&why).into()),
             _ => unavailable(Notice::new("not_started", "not started")),

@@ -24,7 +24,7 @@ use axolotl_engine::sync::SyncMode;
 use axolotl_rpc::{Origins, RpcLimits};
 use axolotl_service::{
     password,
-    rpc_access::{RpcAccess, TokenFile},
+    rpc_access::{Republishing, RpcAccess, TokenFile},
     telemetry::{LogFormat, parse_filter},
     tls::ServerTls,
 };
@@ -295,6 +295,14 @@ pub struct Config {
     pub log: String,
 }
 
+impl Config {
+    /// Returns the warning of a follower that passes a private chain on without a token.
+    pub(crate) fn republishing(&self) -> Option<Republishing> {
+        let follow = self.follow.as_ref()?;
+        follow.republishing(self.rpc.ip(), &self.rpc_access)
+    }
+}
+
 impl NodeArgs {
     /// Checks that the node has a label and a genesis, from the registry or else of its own. Returns the genesis file to read.
     fn check_identity(&self, faults: &mut Faults) -> Option<PathBuf> {
@@ -367,6 +375,14 @@ impl NodeArgs {
 impl Service for NodeArgs {
     const ROLE: axolotl_settings::Role = axolotl_settings::Role::Node;
     type Config = Config;
+
+    fn warnings(config: &Config) -> Vec<String> {
+        config
+            .republishing()
+            .iter()
+            .map(ToString::to_string)
+            .collect()
+    }
 
     fn validate(self, _: &Sources, faults: &mut Faults) -> Option<Config> {
         faults.distinct_ports(&[

@@ -12,7 +12,7 @@ use serde_json::json;
 pub use self::stage::StageArgs;
 use crate::{
     local::SiteArgs,
-    settings::{Settings, report},
+    settings::{Settings, Validation, report},
     up,
 };
 
@@ -152,12 +152,14 @@ fn check(scope: &ScopeArgs, settings: &Settings) -> anyhow::Result<()> {
         of_registry
             .and_then(|values| crate::backup::stored::missing_key(values, &settings.sources)),
     );
-    let faults = match scope.role {
-        Some(role) => [
-            (settings.faults)(role, &values[&role], &settings.sources),
-            settings.surroundings(role, &values[&role]).1,
-        ]
-        .concat(),
+    let Validation { faults, warnings } = match scope.role {
+        Some(role) => {
+            let mut found = (settings.validate)(role, &values[&role], &settings.sources);
+            found
+                .faults
+                .extend(settings.surroundings(role, &values[&role]).1);
+            found
+        }
         None => {
             let plan = scope.site.plan(settings)?;
             let mut faults = up::check::faults(settings, &scope.site, &plan, None)?;
@@ -167,7 +169,9 @@ fn check(scope: &ScopeArgs, settings: &Settings) -> anyhow::Result<()> {
                     .err()
                     .map(|why| format!("GENESIS_TEMPLATE_FILE: {why:#}")),
             );
-            faults
+            // The plan's findings already name a gateway that is more open than its nodes.
+            let warnings = Vec::new();
+            Validation { faults, warnings }
         }
     };
     if scope.output.json {
@@ -178,10 +182,13 @@ fn check(scope: &ScopeArgs, settings: &Settings) -> anyhow::Result<()> {
                 .map(ToString::to_string)
         };
         let errors: Vec<String> = faults.iter().cloned().chain(texts(true)).collect();
-        let warnings: Vec<String> = texts(false).collect();
+        let warnings: Vec<String> = warnings.iter().cloned().chain(texts(false)).collect();
         output::print_json(
             &json!({ "valid": errors.is_empty(), "errors": errors, "warnings": warnings }),
         )?;
+    }
+    for warning in &warnings {
+        output::note(&format!("warning: {warning}"));
     }
     report(&findings, faults)?;
     if !scope.output.json {

@@ -8,7 +8,7 @@ use anyhow::bail;
 use axolotl_client::output::{self, Usage};
 use axolotl_registry_server::config::NodeSettings;
 use axolotl_settings::{
-    Finding, Role, Source, Sources, Value, Values, marks::Input, path::is_pipe, plan,
+    Finding, Role, Service, Source, Sources, Value, Values, marks::Input, path::is_pipe, plan,
 };
 
 /// The settings of this process, and what only the whole program knows about them.
@@ -16,8 +16,33 @@ use axolotl_settings::{
 pub struct Settings {
     /// What was given.
     pub sources: Sources,
-    /// Returns the faults that a role would find in these values at its start, one line each.
-    pub faults: fn(Role, &Values, &Sources) -> Vec<String>,
+    /// Returns what a role would find in these values at its start.
+    pub validate: fn(Role, &Values, &Sources) -> Validation,
+}
+
+/// What a role finds in its values, one line each.
+#[derive(Debug, Default)]
+pub struct Validation {
+    /// What stops its start.
+    pub faults: Vec<String>,
+    /// What it logs, if it starts.
+    pub warnings: Vec<String>,
+}
+
+impl Validation {
+    /// Reads the values as the start of this service does.
+    pub fn of<S: Service>(values: &Values, sources: &Sources) -> Self {
+        match S::read(values, sources) {
+            Ok(config) => Self {
+                faults: Vec::new(),
+                warnings: S::warnings(&config),
+            },
+            Err(faults) => Self {
+                faults: faults.lines,
+                warnings: Vec::new(),
+            },
+        }
+    }
 }
 
 impl Settings {
@@ -71,7 +96,9 @@ impl Settings {
                 Value::new("http://registry", Source::Implied("the launcher")),
             );
         }
-        let faults = (self.faults)(role, &values, &self.sources).into_iter();
+        let faults = (self.validate)(role, &values, &self.sources)
+            .faults
+            .into_iter();
         faults.map(|fault| format!("{role}: {fault}")).collect()
     }
 }

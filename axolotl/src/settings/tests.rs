@@ -4,7 +4,7 @@ mod lists;
 
 use std::{any::TypeId, fs, time::Duration};
 
-use axolotl_settings::{Launcher, Plan, marks::Input, plan};
+use axolotl_settings::{Launcher, Plan, Service, marks::Input, plan};
 
 use super::*;
 
@@ -15,7 +15,7 @@ const SAMPLES: &str = "ADDRESS_INDEX=true ALERT_WEBHOOK_URL=http://hook BACKUP_M
     REGISTRY_URL=http://10.0.0.1 MEMPOOL_MAX_TRANSACTIONS=5000 RPC_MAX_LOGS=5 RPC_MAX_LOG_BLOCKS=5 STATE_HISTORY=all TARGET_NODES=5 TLS_PORT=9443 NODE_ID=node1 ZONE=a \
     STORE_URL=etcd://10.0.0.1/a DOCKER_HOSTS=a=tcp://10.0.0.1:2376 APPROVED_KEYS={key} AUTHORITY_PUBLIC_KEY={key} \
     GENESIS_HASH={key} TRUSTED_BLOCK=5:{key} BACKFILL_RATE=5 ALLOW_PEERS={peer} HISTORY_URL=http://10.0.0.1:8545 \
-    FOLLOW=http://10.0.0.1:8545 SERVE_FOLLOWERS=true";
+    FOLLOW=http://10.0.0.1:8545 SERVE_FOLLOWERS=true OUTBOUND_PROXY=http://10.0.0.1:3128";
 /// Identifiers, whose letter case is part of them.
 const CASE_SENSITIVE: [&str; 5] = [
     "ALLOW_PEERS",

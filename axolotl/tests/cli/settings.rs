@@ -124,14 +124,11 @@ async fn variables_keep_nothing_of_the_file_that_they_came_from() {
     home.set("ADVERTISE_ADDR", "127.0.0.1:50051");
     home.fail("node", 2, &["RPC_TOKEN_FILE=missing: ", "without a port"])
         .await;
-    home.set(
-        "DOCKER_HOSTS",
-        "a=tcp://127.0.0.1:2376 b=tcp://127.0.0.2:2376",
-    );
+    home.set("DOCKER_HOSTS", "a=tcp://127.0.0.1:2376 b");
     home.fail(
         "registry serve --port x",
         2,
-        &["PORT=", "separate engines with commas"],
+        &["PORT=", "DOCKER_HOSTS=b: expected ZONE=URL"],
     )
     .await;
 }
@@ -271,5 +268,91 @@ async fn a_template_is_shown_and_checked_from_a_pipe() {
             (&json!(4242), &json!(true))
         );
         assert!(shown["genesis_hash"].is_null(), "{shown}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_private_chain_that_is_served_openly_beyond_loopback_is_warned_of() {
+    let home = Home::new();
+    home.write("token", &"5e".repeat(32));
+    let genesis = format!("GENESIS_HASH={}", "01".repeat(32));
+
+    for (role, settings, remedy) in [
+        (
+            "node",
+            "FOLLOW=http://a FOLLOW_TOKEN_FILE=token BIND_ADDR=0.0.0.0",
+            Some("RPC_TOKEN_FILE"),
+        ),
+        (
+            "node",
+            "FOLLOW=http://a,http://n:secret@b BIND_ADDR=::",
+            Some("RPC_TOKEN_FILE"),
+        ),
+        (
+            "node",
+            "FOLLOW=http://a/?key=secret BIND_ADDR=10.0.0.1",
+            Some("RPC_TOKEN_FILE"),
+        ),
+        ("node", "FOLLOW=http://a BIND_ADDR=0.0.0.0", None),
+        ("node", "FOLLOW=http://n:secret@a", None),
+        ("node", "FOLLOW=http://n:secret@a BIND_ADDR=::1", None),
+        (
+            "node",
+            "FOLLOW=http://n:secret@a BIND_ADDR=:: RPC_TOKEN_FILE=token",
+            None,
+        ),
+        (
+            "node",
+            "FOLLOW=http://n:secret@a BIND_ADDR=:: RPC_JWT_SECRET_FILE=token",
+            None,
+        ),
+        (
+            "gateway",
+            "GATEWAY_NODES=http://n:secret@a BIND_ADDR=::",
+            Some("GATEWAY_TOKEN_FILE"),
+        ),
+        (
+            "gateway",
+            "GATEWAY_NODES=http://n:secret@a BIND_ADDR=:: GATEWAY_TOKEN_FILE=token",
+            None,
+        ),
+        ("gateway", "GATEWAY_NODES=http://n:secret@a", None),
+        ("gateway", "BIND_ADDR=0.0.0.0", None),
+    ] {
+        home.write("a.env", &format!("{genesis} {settings}").replace(' ', "\n"));
+        let checked = home
+            .json(&format!("config check --role {role} --config a.env"))
+            .await;
+
+        let warnings = checked["warnings"].to_string();
+        let is_expected = match remedy {
+            Some(setting) => warnings.contains("republished") && warnings.contains(setting),
+            None => warnings == "[]",
+        };
+        assert!(
+            is_expected && !warnings.contains("secret"),
+            "{settings}: {checked}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn urls_that_cannot_be_told_apart_are_refused_under_the_name_of_their_setting() {
+    for (role, name, value) in [
+        ("node", "FOLLOW", "http://a/;http://b/"),
+        ("node", "REGISTRY_URL", "http://a/;http://b/"),
+        ("gateway", "GATEWAY_NODES", "http://a/;http://b/"),
+        ("gateway", "GATEWAY_NODES", "http://a:8545 b:8545"),
+        ("gateway", "HISTORY_URL", "http://a/ http://b/"),
+        ("gateway", "OUTBOUND_PROXY", "http://ann:se/cret@proxy"),
+    ] {
+        let mut home = Home::new();
+        home.set(name, value);
+
+        let check = format!("config check --role {role}");
+        let ended = home
+            .fail(&check, 2, &[&format!("{name}="), "expected"])
+            .await;
+        assert!(!ended.stderr.contains("cret"), "{ended:#?}");
     }
 }

@@ -7,6 +7,7 @@
 mod tests;
 
 use std::{
+    env,
     error::Error,
     fmt, io,
     net::IpAddr,
@@ -24,13 +25,13 @@ use rustls::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     },
     crypto::{verify_tls12_signature, verify_tls13_signature},
-    pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject},
+    pki_types::{CertificateDer, ServerName, UnixTime},
     sign::CertifiedKey,
 };
 use sha2::{Digest, Sha256};
 
 use crate::{
-    dns,
+    dns, pem,
     tls::{CertificateFault, fields, provider, read_pair},
     user_file,
 };
@@ -83,11 +84,26 @@ impl fmt::Debug for Trust {
     }
 }
 
+fn in_ssl_cert_file() -> Option<Vec<CertificateDer<'static>>> {
+    // A pipe has been read already, and a second read could wait for ever.
+    let path = Some(PathBuf::from(env::var_os("SSL_CERT_FILE")?)).filter(|path| path.is_file())?;
+
+    pem::certificates(&user_file::read(&path).ok()?, &path)
+        .inspect_err(|fault| tracing::warn!("SSL_CERT_FILE: {fault}"))
+        .ok()
+}
+
 fn system() -> Arc<RootCertStore> {
     static SYSTEM: OnceLock<Arc<RootCertStore>> = OnceLock::new();
     let roots = SYSTEM.get_or_init(|| {
         let mut roots = RootCertStore::empty();
-        let found = rustls_native_certs::load_native_certs();
+        let mut found = rustls_native_certs::load_native_certs();
+        // That library skips the certificates of a joined file that do not begin a line.
+        for certificate in in_ssl_cert_file().unwrap_or_default() {
+            if !found.certs.contains(&certificate) {
+                found.certs.push(certificate);
+            }
+        }
         // An image without an operating system has none. An error means that SSL_CERT_FILE is wrong, which must not widen trust.
         let certificates = match found.certs.is_empty() && found.errors.is_empty() {
             true => webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec(),
@@ -138,8 +154,7 @@ impl Trust {
             source,
         })?;
         let mut roots = RootCertStore::empty();
-        let certificates = CertificateDer::pem_slice_iter(text.as_bytes());
-        roots.add_parsable_certificates(certificates.filter_map(Result::ok));
+        roots.add_parsable_certificates(pem::certificates(&text, path)?);
         if !roots.is_empty() {
             return Ok(Self::Authorities(Arc::new(roots)));
         }

@@ -11,6 +11,7 @@
 //! | [`host_names`] | names by which browsers may call a server |
 //! | [`http_client`] | calls to other servers, and which of them are believed |
 //! | [`http_server`] | the accept loop for HTTP/1, with bounds on connections, bodies and time |
+//! | [`http_url`] | one URL in a setting |
 //! | [`log_files`] | their rotation |
 //! | [`on_demand`] | a broadcast whose producer runs only while somebody subscribes |
 //! | [`signals`] | which signals stop a service |
@@ -18,6 +19,8 @@
 //! | [`panics`] | which panics abort the process |
 //! | [`password`] | passwords in files |
 //! | [`origins`] | which web pages may call a server |
+//! | [`outbound`] | the proxy for calls to upstreams and old nodes |
+//! | `pem` | certificates and keys in files that people have joined |
 //! | [`tls`] | certificates and handshakes of servers |
 //! | [`prefer`] | short answers for clients that poll |
 //! | [`proc_fs`] | what Linux reports about processes |
@@ -40,11 +43,14 @@ pub mod duty_cycle;
 pub mod host_names;
 pub mod http_client;
 pub mod http_server;
+pub mod http_url;
 pub mod log_files;
 pub mod on_demand;
 pub mod origins;
+pub mod outbound;
 pub mod panics;
 pub mod password;
+mod pem;
 pub mod prefer;
 pub mod proc_fs;
 pub mod registry_urls;

@@ -5,6 +5,8 @@ use std::{collections::BTreeSet, str::FromStr};
 
 use axum::http::{HeaderMap, Uri, header};
 
+use crate::user_file::value;
+
 /// Origins that are allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origins {
@@ -100,7 +102,7 @@ impl FromStr for Origins {
             local: false,
             listed: BTreeSet::new(),
         };
-        for word in text.split(',').map(str::trim).filter(|w| !w.is_empty()) {
+        for word in value::list(text) {
             match word.to_ascii_lowercase().as_str() {
                 "*" => origins.any = true,
                 "local" => origins.local = true,

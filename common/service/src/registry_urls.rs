@@ -9,13 +9,15 @@ mod tests;
 
 use std::{fmt, str::FromStr, sync::Arc, time::Duration};
 
-use reqwest::{RequestBuilder, Response, StatusCode, Url};
+use reqwest::{RequestBuilder, Response, StatusCode};
 use serde::Deserialize;
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
     dns::{self, LookupError},
     http_client::{read_body, root_cause},
+    http_url,
+    user_file::value,
 };
 
 /// What a command tells its user after [`SendError::NoReplica`].
@@ -118,7 +120,7 @@ async fn problem_detail(response: Response) -> Option<String> {
 
 /// Returns the entries of a list, unchecked.
 pub fn split(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',').map(str::trim).filter(|url| !url.is_empty())
+    value::list(list)
 }
 
 /// Whether a replica served a request. A proxy in front of a dead replica responds with 502 or 504.
@@ -133,14 +135,9 @@ impl FromStr for RegistryUrls {
     type Err = InvalidUrl;
 
     fn from_str(list: &str) -> Result<Self, InvalidUrl> {
-        let check = |url: &str| {
-            let scheme = url
-                .split_once("://")
-                .map(|(scheme, _)| scheme.to_ascii_lowercase());
-            match (scheme.as_deref(), Url::parse(url)) {
-                (Some("http" | "https"), Ok(_)) => Ok(url.trim_end_matches('/').to_owned()),
-                _ => Err(InvalidUrl(url.to_owned())),
-            }
+        let check = |url: &str| match http_url::parse(url) {
+            Some(_) if url.contains("://") => Ok(url.trim_end_matches('/').to_owned()),
+            _ => Err(InvalidUrl(url.to_owned())),
         };
         let urls: Arc<[String]> = split(list).map(check).collect::<Result<_, _>>()?;
         if urls.is_empty() {

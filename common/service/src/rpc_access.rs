@@ -12,6 +12,7 @@
 mod grant;
 mod methods;
 mod metrics;
+mod republishing;
 mod token_file;
 mod token_list;
 
@@ -32,6 +33,7 @@ pub use self::{
     grant::Grant,
     methods::{AllowedMethods, NoMethods, UnknownMethod},
     metrics::TokenMetrics,
+    republishing::{Exposure, Republishing},
     token_file::{TokenFile, read_client_token, read_plain_token, unknown_methods},
     token_list::{TokenFileFault, TokenLineFault},
 };

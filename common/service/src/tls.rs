@@ -23,7 +23,6 @@ use parking_lot::{Mutex, RwLock};
 use rustls::{
     AlertDescription, PeerIncompatible, ServerConfig,
     crypto::{CryptoProvider, ring},
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
     server::{ClientHello, ResolvesServerCert},
     sign::CertifiedKey,
 };
@@ -35,7 +34,7 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use zeroize::Zeroizing;
 
 pub use self::expiry::Expiry;
-use crate::{http_server::ClientStream, telemetry::LogThrottle};
+use crate::{http_server::ClientStream, pem, telemetry::LogThrottle};
 
 /// Interval at which a certificate is loaded again: soon after a tool has renewed them, and far from any load.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
@@ -75,6 +74,20 @@ pub enum CertificateFault {
     /// A file holds no certificate.
     #[error("{}: no certificate in it; expected PEM, the server's own certificate first", path.display())]
     NoCertificate {
+        /// The file.
+        path: PathBuf,
+    },
+    /// One certificate of a file cannot be decoded.
+    #[error("{}: the certificate that begins in line {line} is incomplete or damaged; copy it again, or remove it", path.display())]
+    Damaged {
+        /// The file.
+        path: PathBuf,
+        /// Number of the line, from 1.
+        line: usize,
+    },
+    /// A file was joined from files in UTF-8 and in UTF-16.
+    #[error("{}: it mixes UTF-8 and UTF-16; save each part as UTF-8, and join them again", path.display())]
+    MixedEncodings {
         /// The file.
         path: PathBuf,
     },
@@ -297,8 +310,8 @@ async fn answer_plain(mut stream: ClientStream) -> io::Result<()> {
     Ok(())
 }
 
-fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, CertificateFault> {
-    let read = crate::user_file::read(path).map(|text| Zeroizing::new(text.into_bytes()));
+fn read(path: &Path) -> Result<Zeroizing<String>, CertificateFault> {
+    let read = crate::user_file::read(path).map(Zeroizing::new);
     read.map_err(|source| CertificateFault::Io {
         path: path.to_owned(),
         source,
@@ -306,16 +319,13 @@ fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, CertificateFault> {
 }
 
 pub(crate) fn read_pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, CertificateFault> {
-    let text = read(certificate)?;
-    let chain: Result<Vec<CertificateDer<'static>>, _> =
-        CertificateDer::pem_slice_iter(&text).collect();
-    let chain = chain.unwrap_or_default();
+    let chain = pem::certificates(&read(certificate)?, certificate)?;
     if chain.is_empty() {
         let path = certificate.to_owned();
         return Err(CertificateFault::NoCertificate { path });
     }
-    let private = PrivateKeyDer::from_pem_slice(&read(key)?);
-    let private = private.map_err(|_| CertificateFault::NoKey {
+    let private = pem::private_key(&read(key)?);
+    let private = private.ok_or_else(|| CertificateFault::NoKey {
         path: key.to_owned(),
     })?;
     CertifiedKey::from_der(chain, private, &provider()).map_err(|error| match error {

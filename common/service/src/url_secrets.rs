@@ -71,6 +71,12 @@ impl Secrets {
         self
     }
 
+    /// Adds those of another URL.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        other.0.iter().fold(self, |all, secret| all.with(secret))
+    }
+
     /// Returns a text with `…` in place of each secret.
     pub fn hide(&self, text: &str) -> String {
         self.0.iter().fold(text.to_owned(), |text, secret| {

@@ -2,6 +2,7 @@
 
 use std::{any::TypeId, collections::BTreeMap, fmt, path::PathBuf, sync::Arc};
 
+use axolotl_userfile::value::list;
 use clap::{Arg, Args, Command, builder::ArgExt};
 use serde::{Deserialize, Serialize};
 
@@ -158,8 +159,7 @@ impl Catalogue {
     pub fn shown(&self, name: &str, value: &str) -> String {
         let has_credentials =
             |url: &str| url.contains('@') && !url.contains("ssh://") && !url.contains("@sha256:");
-        if self.is::<Secret>(name) || (!self.is_path(name) && value.split(',').any(has_credentials))
-        {
+        if self.is::<Secret>(name) || (!self.is_path(name) && list(value).any(has_credentials)) {
             return "(hidden)".to_owned();
         }
         value.to_owned()

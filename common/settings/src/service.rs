@@ -5,6 +5,7 @@ use std::{
     ffi::{OsStr, OsString},
 };
 
+use axolotl_userfile::value::list;
 use clap::{Arg, Args, Command};
 
 use crate::{
@@ -25,6 +26,11 @@ pub trait Service: Args {
 
     /// Checks how the values fit together, and reads the files that they name. Returns `None` only after adding a fault.
     fn validate(self, sources: &Sources, faults: &mut Faults) -> Option<Self::Config>;
+
+    /// Returns what is unsafe about a valid configuration, for `config check` and the log.
+    fn warnings(_config: &Self::Config) -> Vec<String> {
+        Vec::new()
+    }
 
     /// Returns the configuration for exactly these values.
     ///
@@ -103,12 +109,7 @@ pub(crate) fn valid_items(
     }
     let is_blank = text.trim().is_empty() && argument.get::<Security>().is_none();
     let mut items: Vec<OsString> = match argument.get_value_delimiter() {
-        Some(delimiter) => text
-            .split(delimiter)
-            .map(str::trim)
-            .filter(|item| !item.is_empty())
-            .map(Into::into)
-            .collect(),
+        Some(_) => list(text).map(Into::into).collect(),
         None if is_optional && (text.is_empty() || is_blank) => Vec::new(),
         None if is_path(argument) => vec![sources.original(name, text)],
         None => vec![text.trim().into()],
@@ -125,10 +126,7 @@ pub(crate) fn valid_items(
             faults.invalid(name, shown, why);
         } else {
             // A parser may quote what it refuses.
-            let parts = item
-                .split(',')
-                .map(str::trim)
-                .filter(|part| part.contains('@'));
+            let parts = list(&item).filter(|part| part.contains('@'));
             faults.invalid(
                 name,
                 &shown,

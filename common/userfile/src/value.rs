@@ -29,6 +29,18 @@ pub fn hex_digits(text: &str) -> Option<&str> {
     text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"))
 }
 
+/// Returns the entries of a list of URLs, addresses or keys. Commas, spaces and line ends separate them, in any number. So does
+/// the byte order mark that `$(cat FILE…)` leaves.
+pub fn list(text: &str) -> impl Iterator<Item = &str> {
+    let is_separator = |c: char| c == ',' || c == '\u{feff}' || c.is_whitespace();
+    text.split(is_separator).filter(|entry| !entry.is_empty())
+}
+
+/// Returns such a [`list`] in the form that libraries read.
+pub fn comma_separated(text: &str) -> String {
+    Vec::from_iter(list(text)).join(",")
+}
+
 /// Parses a size as Docker writes it: a number and b, k, m or g.
 pub fn size(text: &str) -> Option<u64> {
     let text = text.trim();
@@ -47,6 +59,20 @@ pub fn size(text: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_list_has_the_same_entries_with_any_separator() {
+        for text in [
+            "a,b",
+            "a b",
+            " a, b, ",
+            "a\r\nb\r\n",
+            "a,,\tb",
+            "\u{feff}a\n\u{feff}b",
+        ] {
+            assert_eq!(Vec::from_iter(list(text)), ["a", "b"], "{text:?}");
+        }
+    }
 
     #[test]
     fn sizes_are_read_as_docker_writes_them() {

@@ -13,6 +13,7 @@ use alloy_primitives::{B256, U64};
 use axolotl_jsonrpc::source::EventError;
 use axolotl_service::{
     http_client::{self, Trust},
+    outbound::Route,
     url_secrets::Secrets,
 };
 use reqwest::{
@@ -34,7 +35,7 @@ use super::{
 use crate::{
     call::request,
     client::IDLE_TIMEOUT,
-    config::HistoryUrl,
+    config::HistoryConfig,
     relay::Relay,
     reply::{Refused, Reply},
     warnings::HistoryFault,
@@ -72,6 +73,8 @@ pub struct OldEndpoint {
     pub authorization: Option<HeaderValue>,
     /// What is hidden when an answer of the server is quoted.
     pub secrets: Secrets,
+    /// Whether `http` reaches the server through a proxy.
+    pub route: Arc<Route>,
 }
 
 /// Returns the servers that may have the old chain's blocks now, the preferred one first.
@@ -90,21 +93,24 @@ pub(super) struct OldNode {
 
 impl OldEndpoint {
     /// Returns the node at `HISTORY_URL`.
-    pub(super) fn named(url: &HistoryUrl, trust: Trust) -> reqwest::Result<Self> {
+    pub(super) fn named(config: &HistoryConfig, trust: Trust) -> reqwest::Result<Self> {
         // `CA_FILE` usually holds only this chain's CA, which has not signed the old node's certificate.
         let trust = match trust {
             Trust::Reloaded(current) => Trust::Reloaded(Arc::new(move || current().with_system())),
             fixed => fixed.with_system(),
         };
-        let http = http_client::trusting(trust)
-            .no_proxy()
+        let http = config
+            .outbound
+            .apply(http_client::trusting(trust))?
             .redirect(Policy::none())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .build()?;
+        let route = config.outbound.route(&config.url.0);
         Ok(Self {
             http,
-            secrets: Secrets::of(&url.0),
-            url: url.0.to_string(),
+            secrets: route.secrets(),
+            route: Arc::new(route),
+            url: config.url.0.to_string(),
             authorization: None,
         })
     }
@@ -187,16 +193,24 @@ impl OldNode {
             post = post.header(AUTHORIZATION, authorization);
         }
 
-        let response = post.body(request("1", method, params)).send().await?;
+        let response = post.body(request("1", method, params)).send().await;
+        let response = response.map_err(|error| HistoryFault::Unreachable {
+            cause: endpoint.route.failure(&error.without_url()),
+        })?;
         let status = response.status();
         // Servers send errors with any status: Nethermind a limit with 503, hosted endpoints with 429.
         let max_bytes = match status {
             StatusCode::OK => self.limits.max_bytes,
             _ => MAX_ERROR_BYTES,
         };
-        let unexpected = |body: &[u8]| HistoryFault::Unexpected {
-            status,
-            quote: endpoint.secrets.quote(body),
+        let unexpected = |body: &[u8]| {
+            let quote = endpoint.secrets.quote(body);
+            match endpoint.route.refusal(status) {
+                Some(why) => HistoryFault::Unreachable {
+                    cause: format!("{why} ({quote:?})"),
+                },
+                None => HistoryFault::Unexpected { status, quote },
+            }
         };
         let reply = Reply::read(response).await?;
         let body = match reply.read_to_end(&self.limits.memory, max_bytes).await {

@@ -26,7 +26,13 @@ fn a_page_whose_name_leads_here_reads_nothing() {
 #[tokio::test]
 async fn the_reference_has_each_call() {
     let (_starting, readiness) = watch::channel(Readiness::Ready);
-    let routes = router(readiness, Arc::new(|| None), Arc::new(String::new), None);
+    let routes = router(
+        readiness,
+        Arc::new(|| None),
+        Arc::new(String::new),
+        None,
+        None,
+    );
     let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0)).await;
     let listener = listener.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -57,6 +63,7 @@ fn a_node_whose_runtime_hangs_is_not_live() {
         readiness: watch::channel(Readiness::Ready).1,
         status: Arc::new(|| None),
         metrics: Arc::new(String::new),
+        republishing: None,
         runtime: runtime.handle().clone(),
     })));
     assert_eq!(probe.as_mut().now_or_never(), None);

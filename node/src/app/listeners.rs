@@ -135,6 +135,7 @@ impl Listeners {
                 Arc::clone(&status),
                 Arc::clone(&metrics),
                 token,
+                config.republishing(),
             )
         };
         if let Some(tokens) = config.read_token.clone() {

@@ -1,11 +1,17 @@
 //! The settings of a follower, and of a node that serves followers.
 
-use std::{fmt, path::PathBuf, time::Duration};
+use std::{fmt, net::IpAddr, path::PathBuf, time::Duration};
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use axolotl_common::tokens::ca_hash_in;
 use axolotl_gateway::{HistoryUrl, MAX_RECEIPT_DELAY};
-use axolotl_service::{http_client::Trust, rpc_access::TokenFile, url_secrets};
+use axolotl_service::{
+    http_client::Trust,
+    http_url,
+    outbound::{Outbound, ProxyUrl},
+    rpc_access::{Exposure, Republishing, RpcAccess, TokenFile},
+    url_secrets,
+};
 use axolotl_settings::{
     Faults,
     marks::{Input, Managed, Secret, Security},
@@ -34,7 +40,7 @@ pub(super) struct FollowArgs {
     /// On a follower, the JSON-RPC URL of a frozen node of the chain that this one continues; if unset, the upstreams are
     /// asked for the blocks before the genesis. Other nodes ignore it.
     #[arg(long, env = "HISTORY_URL", value_name = "URL", add = Secret, add = Managed::OnRequest)]
-    #[arg(value_parser = value::expecting("http://host:port or https://host/path", HistoryUrl::parse))]
+    #[arg(value_parser = value::expecting("one URL, http://host:port or https://host/path", HistoryUrl::parse))]
     history_url: Option<HistoryUrl>,
     /// On a follower, how long clients cache a nonce (ethers does for 250ms). Their receipts are held back until it has
     /// expired. With `0s`, receipts are neither held back nor waited for. Other nodes ignore it.
@@ -46,6 +52,12 @@ pub(super) struct FollowArgs {
     )]
     #[arg(value_parser = value::time(Duration::ZERO..=MAX_RECEIPT_DELAY), add = Managed::OnRequest)]
     receipt_delay: Duration,
+    /// HTTP proxy for a follower's calls to FOLLOW and HISTORY_URL, such as http://NAME:PASSWORD@proxy:3128. No other traffic uses it.
+    #[arg(long, env = "OUTBOUND_PROXY", value_name = "URL", add = Secret, add = Managed::OnRequest)]
+    outbound_proxy: Option<ProxyUrl>,
+    /// Hosts, domains and networks that are reached without OUTBOUND_PROXY, comma-separated.
+    #[arg(long, env = "NO_PROXY", value_name = "HOSTS", add = Managed::OnRequest)]
+    no_proxy: Option<String>,
     /// Let followers sync from this node: `true` or `false`; if unset, followers and the nodes of a development chain do.
     #[arg(long, env = "SERVE_FOLLOWERS", value_parser = value::boolean())]
     pub(super) serve_followers: Option<bool>,
@@ -62,10 +74,8 @@ impl fmt::Debug for UpstreamUrl {
 }
 
 fn upstream_url(text: &str) -> anyhow::Result<UpstreamUrl> {
-    const EXPECTED: &str = "expected the HTTP JSON-RPC address of a gateway or node, such as https://gateway.example:8545";
-    let url = Url::parse(text.trim()).ok().context(EXPECTED)?;
-    ensure!(matches!(url.scheme(), "http" | "https"), EXPECTED);
-    Ok(UpstreamUrl(url))
+    const EXPECTED: &str = "expected the HTTP JSON-RPC address of a gateway or node, such as https://gateway.example:8545, or several separated by commas";
+    http_url::parse(text).map(UpstreamUrl).context(EXPECTED)
 }
 
 /// The upstreams of a follower, and how it calls them.
@@ -81,6 +91,22 @@ pub struct FollowSettings {
     pub history_url: Option<HistoryUrl>,
     /// How long the follower's clients cache a nonce.
     pub receipt_delay: Duration,
+    /// The proxy on the way to the upstreams and the old node.
+    pub outbound: Outbound,
+}
+
+impl FollowSettings {
+    /// Returns the warning of a follower that serves JSON-RPC at this address, if it applies.
+    pub(super) fn republishing(&self, address: IpAddr, access: &RpcAccess) -> Option<Republishing> {
+        let exposure = Exposure {
+            sends_token: self.token.is_some(),
+            sources: self.upstreams.iter().map(|UpstreamUrl(url)| url).collect(),
+            address,
+            access,
+            token_setting: "RPC_TOKEN_FILE",
+        };
+        exposure.republishing()
+    }
 }
 
 impl FollowArgs {
@@ -126,6 +152,7 @@ impl FollowArgs {
             trust,
             history_url: self.history_url,
             receipt_delay: self.receipt_delay,
+            outbound: Outbound::new(self.outbound_proxy, self.no_proxy.as_deref()),
         })
     }
 }

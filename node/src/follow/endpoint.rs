@@ -13,6 +13,7 @@ use axolotl_rpc::followers::protocol::{self, METHOD, SyncRequest};
 use axolotl_service::{
     basic_auth,
     http_client::{self, read_body_counting},
+    outbound::Route,
     rpc_access::TokenFile,
     url_secrets::{self, Secrets},
 };
@@ -108,6 +109,7 @@ pub(super) struct Endpoint {
     url: String,
     credentials: Option<HeaderValue>,
     token: Option<TokenFile>,
+    route: Route,
     secrets: Secrets,
     /// This follower, by which a gateway chooses its node.
     follower: String,
@@ -127,8 +129,9 @@ pub(super) fn call(id: usize, method: &str, params: &Value) -> Value {
 
 impl Endpoint {
     pub(super) fn all(settings: &FollowSettings, follower: &str) -> reqwest::Result<Vec<Self>> {
-        let http = http_client::trusting(settings.trust.clone())
-            .no_proxy()
+        let http = settings
+            .outbound
+            .apply(http_client::trusting(settings.trust.clone()))?
             .redirect(Policy::none())
             .tcp_nodelay(true)
             .connect_timeout(CONNECT_TIMEOUT)
@@ -136,12 +139,14 @@ impl Endpoint {
             .build()?;
         let endpoint = |UpstreamUrl(given): &UpstreamUrl| {
             let (url, credentials) = basic_auth::split(given.as_str());
+            let route = settings.outbound.route(given);
             Self {
                 http: http.clone(),
                 url,
                 credentials,
                 token: settings.token.clone(),
-                secrets: Secrets::of(given),
+                secrets: route.secrets(),
+                route,
                 follower: follower.to_owned(),
                 received_bytes: ByteCounter::default(),
             }
@@ -176,6 +181,7 @@ impl Endpoint {
             url: self.url.clone(),
             authorization: self.authorization(),
             secrets: self.current_secrets(),
+            route: self.route.clone().into(),
         }
     }
 
@@ -205,7 +211,7 @@ impl Endpoint {
             request = request.header(FORWARDED_FOR, client.to_header());
         }
         let unreachable = |error| Trouble::Unreachable {
-            why: self.secrets.hide(&http_client::root_cause(&error)),
+            why: self.secrets.hide(&self.route.failure(&error)),
         };
         let response = request.send().await.map_err(unreachable)?;
         let status = response.status();
@@ -219,6 +225,11 @@ impl Endpoint {
         let refusal = serde_json::from_slice(&body)
             .ok()
             .and_then(|response| self.outcome(response).err());
+        if refusal.is_none()
+            && let Some(why) = self.route.refusal(status)
+        {
+            return Err(Trouble::Unreachable { why });
+        }
         let quote = refusal.map_or_else(|| self.quote(&body), |refusal| refusal.message);
         Err(match status {
             StatusCode::UNAUTHORIZED => Trouble::Unauthorized { message: quote },

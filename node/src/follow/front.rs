@@ -60,6 +60,7 @@ pub(crate) fn front(
         receipt_delay: settings.receipt_delay,
         history_url: settings.history_url.clone(),
         trust: settings.trust.clone(),
+        outbound: settings.outbound.clone(),
         upstreams: Arc::new(move || usable_upstreams(&follower)),
         max_answer_bytes: config.rpc_limits.max_response_bytes,
         max_logs: config.rpc_limits.max_logs,

@@ -2,6 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
+use axolotl_service::user_file::value;
 use reqwest::Url;
 
 const DEFAULT_PORT: u16 = 2379;
@@ -58,7 +59,7 @@ impl EtcdAddress {
 
 fn endpoint(text: &str) -> Option<String> {
     // Unlike `http`, this scheme has no default port that the parser would drop.
-    let url = Url::parse(&format!("etcd://{}", text.trim())).ok()?;
+    let url = Url::parse(&format!("etcd://{text}")).ok()?;
     let is_bare = url.query().is_none() && url.fragment().is_none();
     let host = url.host_str().filter(|host| is_bare && !host.is_empty())?;
     Some(format!("{host}:{}", url.port().unwrap_or(DEFAULT_PORT)))
@@ -78,7 +79,8 @@ impl FromStr for EtcdAddress {
             return Err(AddressFault::Credentials);
         }
         let (endpoints, prefix) = rest.split_once('/').ok_or(AddressFault::Prefix)?;
-        let endpoints: Option<Vec<String>> = endpoints.split(',').map(endpoint).collect();
+        let endpoints: Option<Vec<String>> = value::list(endpoints).map(endpoint).collect();
+        let endpoints = endpoints.filter(|endpoints| !endpoints.is_empty());
         let prefix = prefix.trim_matches('/');
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
         if prefix.is_empty() || !prefix.chars().all(is_allowed) {
@@ -111,11 +113,15 @@ mod tests {
             read(" etcds://a, [::1]:80,10.0.0.1:2/x/y/ ").as_deref(),
             Ok("etcds://a:2379,[::1]:80,10.0.0.1:2/x/y")
         );
+        assert_eq!(
+            read("etcd://a b\nc,/x").as_deref(),
+            Ok("etcd://a:2379,b:2379,c:2379/x")
+        );
         for (text, fault) in [
             ("http://a:2379/x", AddressFault::Scheme),
             ("etcd://a/x,etcd://b/x", AddressFault::Scheme),
             ("etcd://root:secret@a/x", AddressFault::Credentials),
-            ("etcd://a,,b/x", AddressFault::Endpoint),
+            ("etcd://,/x", AddressFault::Endpoint),
             ("etcd://a:port/x", AddressFault::Endpoint),
             ("etcd://a:2379", AddressFault::Prefix),
             ("etcd://a:2379/", AddressFault::Prefix),

@@ -16,6 +16,7 @@ use axolotl_service::{
     http_client::{Trust, trusting},
     tls::CertificateFault,
     user_file,
+    user_file::value::comma_separated,
 };
 use object_store::{
     ClientOptions, RetryConfig,
@@ -195,9 +196,9 @@ impl Credentials {
             let plain = self
                 .first(&HTTP_PROXIES)
                 .and_then(|url| Proxy::http(url).ok());
+            let exceptions = comma_separated(self.first(&[NO_PROXY]).unwrap_or_default());
             for proxy in plain.into_iter().chain([secure]) {
-                http = http
-                    .proxy(proxy.no_proxy(self.first(&[NO_PROXY]).and_then(NoProxy::from_string)));
+                http = http.proxy(proxy.no_proxy(NoProxy::from_string(&exceptions)));
             }
         }
         let connector = Connector(http.build().map_err(ArchiveError::storage)?);

@@ -49,6 +49,7 @@ use axolotl_client::{
     output::{self, Usage},
     registry::RegistryClient,
 };
+use axolotl_service::user_file::value::list;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
@@ -231,6 +232,7 @@ pub async fn run(
         None => {}
     }
     let mut args = args.load;
+    args.rpc = Vec::from_iter(list(&args.rpc.join(",")).map(str::to_owned));
     args.found = args
         .rpc
         .is_empty()

@@ -14,6 +14,7 @@ use axolotl_common::tokens::ca_hash_in;
 use axolotl_service::{
     bearer::{BearerToken, NoToken},
     http_client::{Trust, is_loopback},
+    http_url,
     registry_urls::{InvalidUrl, RegistryUrls},
     rpc_access::{Unauthorized, read_client_token, read_plain_token},
     url_secrets, user_file,
@@ -289,7 +290,7 @@ impl WalletArgs {
 pub fn check_url(option: &str, url: &str) -> Result<(), Usage> {
     let schemes = ["http://", "https://"];
     let rest = schemes.iter().find_map(|scheme| url.strip_prefix(scheme));
-    if rest.is_some_and(|rest| !rest.starts_with('/')) && reqwest::Url::parse(url).is_ok() {
+    if rest.is_some_and(|rest| !rest.starts_with('/')) && http_url::parse(url).is_some() {
         return Ok(());
     }
     Err(not_an_address(option, url))

@@ -44,7 +44,10 @@ use axolotl_ledger::{
     ChainSpec, TemplateFile, amount::Amount, permissions::PERMISSIONS_ADDRESS,
     standard_contracts::Selection,
 };
-use axolotl_service::user_file;
+use axolotl_service::{
+    outbound::{Outbound, ProxyUrl},
+    user_file,
+};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish};
 use serde_json::{Value, json};
@@ -89,6 +92,13 @@ pub struct ImportArgs {
     /// File with the JSON-RPC token of the old node, if it requires one.
     #[arg(long, value_name = "FILE")]
     rpc_token_file: Option<PathBuf>,
+    /// HTTP proxy for calls to the old node, such as http://NAME:PASSWORD@proxy:3128.
+    // A text, because clap would repeat an invalid value with its password.
+    #[arg(long, env = "OUTBOUND_PROXY", value_name = "URL")]
+    outbound_proxy: Option<String>,
+    /// Hosts, domains and networks that are reached without OUTBOUND_PROXY, comma-separated.
+    #[arg(long, env = "NO_PROXY", value_name = "HOSTS")]
+    no_proxy: Option<String>,
     /// New file for the template. Its directory needs room for five times the size of the template.
     #[arg(long, value_name = "TEMPLATE")]
     out: PathBuf,
@@ -177,7 +187,14 @@ impl ImportArgs {
         };
         let rpc_token_file = self.rpc_token_file.clone();
         let token = RpcTokenArgs { rpc_token_file }.read()?;
-        OldNode::connect(flag, url, token.as_ref(), progress).map(Some)
+
+        let proxy = self.outbound_proxy.as_deref().map(str::parse::<ProxyUrl>);
+        let proxy = proxy
+            .transpose()
+            .map_err(|why| Usage(format!("OUTBOUND_PROXY: {why}")))?;
+        let outbound = Outbound::new(proxy, self.no_proxy.as_deref());
+
+        OldNode::connect(flag, url, token.as_ref(), &outbound, progress).map(Some)
     }
 
     /// Reads the blocks that `--keep-heights` names for a dump.

@@ -111,7 +111,10 @@ fn stage_follower(args: &StageArgs, settings: &Settings, sources: &Sources) -> a
     );
 
     let values = sources.of(Role::Node);
-    report(&[], (settings.faults)(Role::Node, &values, sources))?;
+    report(
+        &[],
+        (settings.validate)(Role::Node, &values, sources).faults,
+    )?;
 
     let files: Vec<&Path> = values
         .iter()

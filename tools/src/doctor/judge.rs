@@ -72,12 +72,12 @@ fn finding(
     }
 }
 
-/// Returns one finding for each check, always in this order.
+/// Returns one finding for each check, always in this order. `access` appears only as a warning.
 pub fn judge(facts: &Observations) -> Vec<Finding> {
     let registry = facts.registry.as_ref();
     let own = facts.node.as_ref().map(|(own, _)| own);
     let damaged = own.map_or(0, |own| own.damaged_blocks);
-    vec![
+    let mut findings = vec![
         registry.map_or_else(|| ok("registry", "none is used"), judge_registry),
         registry.map_or_else(
             || ok("dns", "no name is needed"),
@@ -90,7 +90,12 @@ pub fn judge(facts: &Observations) -> Vec<Finding> {
         judge_vote(facts),
         judge_genesis(facts),
         judge_version(facts),
-    ]
+    ];
+
+    if let Some(warning) = &facts.republishing {
+        findings.push(finding("access", CheckResult::Warn, warning, None));
+    }
+    findings
 }
 
 /// Returns the findings for a home whose chain is stopped. Only its disk can be checked, and may be the cause.

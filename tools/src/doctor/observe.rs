@@ -21,9 +21,10 @@ use axolotl_common::{
 };
 use axolotl_files::read_if_there;
 use axolotl_genesis::read_served;
-use axolotl_service::http_client::Trust;
+use axolotl_service::{bearer::BearerToken, http_client::Trust, rpc_access::read_plain_token};
 use axolotl_storage::{DataDir, data_dir::MAX_GENESIS_BYTES};
 use futures::future::join_all;
+use serde_json::Value;
 use tokio::net::TcpStream;
 
 use super::DoctorArgs;
@@ -44,6 +45,8 @@ pub struct Observations {
     pub stored_genesis: Option<Result<Hash, Unseen>>,
     /// Where the chain is not the one of the template that is named, if one is.
     pub template: Option<Result<Vec<String>, Unseen>>,
+    /// The warning of a follower or gateway at these ports that republishes a private chain.
+    pub republishing: Option<String>,
 }
 
 /// Why a fact is unknown.
@@ -146,12 +149,13 @@ pub async fn observe(
     let at = |port: u16| SocketAddr::new(host, port);
     let token = args.rpc_token.read()?;
     let client = client_of(Trust::Everybody, token.as_ref(), args.timeout)?;
-    let (registry, http, p2p, answer, template) = tokio::join!(
+    let (registry, http, p2p, answer, template, republishing) = tokio::join!(
         async { look_at_replicas(asked?, args.timeout).await },
         http_listener(format!("http://{}/livez", at(args.http_port)), args.timeout),
         tokio::time::timeout(args.timeout, TcpStream::connect(at(args.port))),
         rpc_answer(client, at(args.rpc_port)),
         template(args, asked),
+        republishing(args, host),
     );
     let (rpc, node) = answer?;
     let p2p = match p2p {
@@ -169,7 +173,28 @@ pub async fn observe(
         disk: disk(args.data_dir.as_deref(), home),
         stored_genesis: args.data_dir.as_deref().and_then(stored_genesis),
         template,
+        republishing,
     })
+}
+
+/// Asks the running process, because `doctor` cannot see the flags that it was started with. A follower has its status at the
+/// HTTP port, and a gateway at that of JSON-RPC.
+async fn republishing(args: &DoctorArgs, host: IpAddr) -> Option<String> {
+    let token_file = args.registry.read_token_file.as_deref();
+    let read_token = token_file.and_then(|file| read_plain_token(file).ok());
+
+    let ask = async |port, token: Option<&BearerToken>| {
+        let client = client_of(Trust::Everybody, token, args.timeout).ok()?;
+        let (_, answer) = ask_here(&client, SocketAddr::new(host, port), "/status").await;
+        let status: Value = answer.ok()?.json().await.ok()?;
+        status["republishing"].as_str().map(str::to_owned)
+    };
+
+    let (of_follower, of_gateway) = tokio::join!(
+        ask(args.http_port, read_token.as_ref()),
+        ask(args.rpc_port, None)
+    );
+    of_follower.or(of_gateway)
 }
 
 /// Returns who listens at the port of JSON-RPC, and what the node answers there.

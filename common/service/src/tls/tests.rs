@@ -4,7 +4,10 @@ use axum::{Router, routing::get};
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, DnType, IsCa, KeyPair, date_time_ymd,
 };
-use rustls::{CertificateError, ClientConfig, RootCertStore, pki_types::ServerName};
+use rustls::{
+    CertificateError, ClientConfig, RootCertStore,
+    pki_types::{CertificateDer, ServerName},
+};
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncRead, AsyncWrite},

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use axolotl_registry::alerts::{AlertSettings, book::Severity, message::Format};
-use axolotl_service::http_client::Trust;
+use axolotl_service::{http_client::Trust, user_file::value::comma_separated};
 use axolotl_settings::{
     Faults,
     marks::{Input, NonEmpty, Secret, Security},
@@ -65,11 +65,8 @@ impl AlertArgs {
     fn proxy(&self, faults: &mut Faults) -> Option<Proxy> {
         let proxy = Proxy::https(self.https_proxy.as_deref()?);
         let proxy = proxy.map_err(|_| faults.add("HTTPS_PROXY: expected http://host:port"));
-        Some(
-            proxy
-                .ok()?
-                .no_proxy(self.no_proxy.as_deref().and_then(NoProxy::from_string)),
-        )
+        let exceptions = comma_separated(self.no_proxy.as_deref().unwrap_or_default());
+        Some(proxy.ok()?.no_proxy(NoProxy::from_string(&exceptions)))
     }
 
     /// Reads and checks the settings; `None` when no alerts are wanted or one of them is wrong.

@@ -21,9 +21,6 @@ impl FromStr for EngineConfig {
     type Err = &'static str;
 
     fn from_str(entry: &str) -> Result<Self, Self::Err> {
-        if entry.contains(char::is_whitespace) {
-            return Err("separate engines with commas, not spaces");
-        }
         parse(entry).ok_or(
             "expected ZONE=URL, such as eu-1=ssh://user@10.0.0.1, eu-1=tcp://10.0.0.1:2376 or \
              eu-1=unix:///var/run/docker.sock?address=10.0.0.1",

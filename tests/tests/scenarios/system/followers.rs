@@ -13,17 +13,23 @@
 //! | `shares` | a flood at a follower of a gas-free chain, beside its other clients |
 //! | `stale` | a follower that has lost its upstream, and the gateway before it |
 //! | `slow_lines` | catching up over 1 Mbit/s, also as an observer, and an upstream that drips |
+//! | `republishing` | the warning of a follower or gateway that serves a private chain without a token |
+//! | `outbound` | `OUTBOUND_PROXY`, also for an old node |
+//! | `inputs` | joined CA files, and lists of URLs |
 //! | `timelines` | a chain that was restarted below a follower's head, or that halts |
 
 mod access;
 mod changes;
 mod consortium;
 mod front;
+mod inputs;
 mod joining;
 mod lies;
+mod outbound;
 mod own_blocks;
 mod parity;
 mod proxy;
+mod republishing;
 mod shares;
 mod slow_lines;
 mod stale;
@@ -36,7 +42,9 @@ use anyhow::{Context, bail, ensure};
 use axolotl_chain::{SnapshotAnswer, SnapshotRequest};
 use axolotl_client::json_rpc::JsonRpc;
 use axolotl_rpc::followers::protocol::{MAX_NEW_BLOCKS, METHOD, SyncRequest, decode, encode};
-use axolotl_tests::{Cluster, Load, Timers, checks, cluster::START, wait};
+use axolotl_tests::{
+    Cluster, Load, Timers, checks, cluster::START, followers::Credentials, ports::free_port, wait,
+};
 use serde_json::{Value, json};
 
 /// A chain of this height is too long for an announcement to bring a new follower its blocks.
@@ -55,6 +63,21 @@ async fn start_chain(nodes: usize) -> anyhow::Result<Cluster> {
         template["axolotl"] = json!({ "timing": timing(), "development": true });
     })
     .await
+}
+
+/// Starts a gateway that speaks TLS and asks for no token. Returns its port.
+async fn start_tls_gateway(
+    cluster: &mut Cluster,
+    credentials: &Credentials,
+) -> anyhow::Result<u16> {
+    let settings = credentials.server_settings();
+    let tls = settings.iter().filter(|(name, _)| name.starts_with("TLS_"));
+    let tls = Vec::from_iter(tls.map(|(name, file)| (name.as_str(), file.as_str())));
+
+    let port = free_port()?;
+    cluster.spawn_gateway(port, &tls)?;
+    checks::reach(&credentials.client(port)?, 1).await?;
+    Ok(port)
 }
 
 /// Sends transfers until the chain is [`LONG`].

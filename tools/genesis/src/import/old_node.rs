@@ -15,7 +15,7 @@ use std::{
 use alloy_primitives::{Address, B256, U64, U256};
 use anyhow::Context;
 use axolotl_client::{options::check_url, output};
-use axolotl_service::bearer::BearerToken;
+use axolotl_service::{bearer::BearerToken, outbound::Outbound};
 use indicatif::ProgressBar;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -71,11 +71,12 @@ impl OldNode {
         flag: &str,
         url: &str,
         token: Option<&BearerToken>,
+        outbound: &Outbound,
         progress: &ProgressBar,
     ) -> anyhow::Result<Self> {
         check_url(flag, url)?;
         let mut node = Self {
-            transport: Transport::new(url, token)?,
+            transport: Transport::new(url, token, outbound)?,
             runtime: runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()?,

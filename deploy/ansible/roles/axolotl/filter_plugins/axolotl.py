@@ -253,7 +253,7 @@ def faults_of_consortium(site: Site) -> Iterator[str]:
     if "axolotl_offline_keys" in given - UNUSED[site.kind]:
         yield "axolotl_offline_keys: the playbooks do not sign with them on a chain that has owners."
     if site.kind == "member":
-        if not all(url.strip().startswith("https://") for url in str(wanted["registry_url"]).split(",")):
+        if not all(url.startswith("https://") for url in str(wanted["registry_url"]).replace(",", " ").split() or [""]):
             yield "axolotl_registry_url: expected https:// URLs, separated by commas."
         if not site.is_new_chain and "axolotl_registry_ca" not in given:
             yield "axolotl_registry_ca must name the founder's registry-ca.pem."

@@ -26,7 +26,7 @@ async fn start_own_chain() -> anyhow::Result<Cluster> {
 }
 
 /// Returns a follower that has the genesis already, so that it lacks nothing but an upstream.
-fn follower_of(cluster: &Cluster, url: &str) -> anyhow::Result<Follower> {
+pub(super) fn follower_of(cluster: &Cluster, url: &str) -> anyhow::Result<Follower> {
     let genesis = cluster.node_data("node1").join("genesis.json");
     Ok(Follower::new(cluster, "follower", &[url])?.with("GENESIS_FILE", genesis.display()))
 }

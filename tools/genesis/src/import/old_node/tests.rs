@@ -52,7 +52,13 @@ fn node(
 }
 
 fn connect(url: &str) -> anyhow::Result<OldNode> {
-    OldNode::connect("--from-rpc", url, None, &ProgressBar::hidden())
+    OldNode::connect(
+        "--from-rpc",
+        url,
+        None,
+        &Outbound::default(),
+        &ProgressBar::hidden(),
+    )
 }
 
 #[test]

@@ -11,6 +11,7 @@ use axolotl_service::{
     basic_auth,
     bearer::BearerToken,
     http_client::{self, ServerFault, Trust},
+    outbound::{Outbound, Route},
     url_secrets::{self, Secrets},
 };
 use reqwest::{
@@ -64,11 +65,12 @@ pub(in crate::import) enum CallError {
     Tls { url: String, why: String },
     #[error("{url} did not finish its response: {why}")]
     Interrupted { url: String, why: String },
-    #[error("{url} answered HTTP {status} ({body:?}); {}", remedy(*status))]
+    #[error("{url} answered HTTP {status} ({body:?}); {remedy}")]
     Status {
         url: String,
         status: StatusCode,
         body: String,
+        remedy: String,
         retry_after: Option<Duration>,
     },
     #[error("{message} (code {code})")]
@@ -156,13 +158,19 @@ pub(super) struct Transport {
     http: reqwest::Client,
     /// As it was given, without credentials.
     url: Url,
+    route: Route,
     secrets: Secrets,
 }
 
 impl Transport {
     /// Credentials in the URL outrank the token.
-    pub(super) fn new(url: &str, token: Option<&BearerToken>) -> anyhow::Result<Self> {
-        let secrets = Secrets::of(&url.parse()?);
+    pub(super) fn new(
+        url: &str,
+        token: Option<&BearerToken>,
+        outbound: &Outbound,
+    ) -> anyhow::Result<Self> {
+        let route = outbound.route(&url.parse()?);
+        let secrets = route.secrets();
         let (url, credentials) = basic_auth::split(url);
         let authorization = credentials.or(token.map(BearerToken::header));
         // After any other redirect the call would be repeated as a GET, without its body.
@@ -170,8 +178,8 @@ impl Transport {
             307 | 308 if attempt.previous().len() <= MAX_REDIRECTS => attempt.follow(),
             _ => attempt.stop(),
         });
-        let http = http_client::trusting(Trust::System)
-            .no_proxy()
+        let http = outbound
+            .apply(http_client::trusting(Trust::System))?
             .default_headers(HeaderMap::from_iter(
                 authorization.map(|value| (AUTHORIZATION, value)),
             ))
@@ -179,7 +187,12 @@ impl Transport {
             .connect_timeout(CONNECT_TIMEOUT)
             .build()?;
         let url = url.parse()?;
-        Ok(Self { http, url, secrets })
+        Ok(Self {
+            http,
+            url,
+            route,
+            secrets,
+        })
     }
 
     pub(super) async fn call(&self, method: &str, params: &Value, limits: Limits) -> Outcome {
@@ -248,6 +261,10 @@ impl Transport {
             url: url_secrets::shown(self.url.as_str()),
             status,
             body: self.quote(&body),
+            remedy: self
+                .route
+                .refusal(status)
+                .unwrap_or_else(|| remedy(status).to_owned()),
             retry_after: retry_after.map(Duration::from_secs),
         })
     }
@@ -276,8 +293,10 @@ impl Transport {
     fn failure(&self, error: reqwest::Error) -> CallError {
         let url = url_secrets::shown(self.url.as_str());
         let (is_tls, is_connect) = (ServerFault::behind(&error).is_some(), error.is_connect());
-        let why =
-            http_client::diagnose(&error).unwrap_or_else(|| http::cause(&error.without_url()));
+        let diagnosis = http_client::diagnose(&error);
+        let error = error.without_url();
+        let cause = diagnosis.unwrap_or_else(|| http::cause(&error));
+        let why = self.route.explain(&error, cause);
         match (is_tls, is_connect) {
             (true, _) => CallError::Tls { url, why },
             (false, true) => CallError::Unreachable { url, why },

@@ -1,0 +1,43 @@
+//! One HTTP URL in a setting.
+
+use reqwest::Url;
+
+/// Parses an `http://` or `https://` URL; `None` for any other text, and for several URLs. The parser alone would take the
+/// second one for a part of the first one's path, and calls would go to an address that nobody meant.
+pub fn parse(text: &str) -> Option<Url> {
+    let text = text.trim();
+    let is_separator = |c: char| c.is_whitespace() || c == ',' || c == ';';
+    let has_second_url = text.split(is_separator).skip(1).any(has_http_scheme);
+    if has_second_url {
+        return None;
+    }
+
+    let url = Url::parse(text).ok()?;
+    matches!(url.scheme(), "http" | "https").then_some(url)
+}
+
+fn has_http_scheme(text: &str) -> bool {
+    text.split_once("://").is_some_and(|(scheme, _)| {
+        scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn two_urls_are_never_taken_for_one() {
+        for separator in [" ", "\n", "\r\n", ",", ";", "; "] {
+            let text = format!("http://a/{separator}HTTPS://b/");
+            assert_eq!(parse(&text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_url_may_have_separators_and_another_url_in_its_query() {
+        for text in ["https://a/rpc;v=1", "http://a/?to=http://b,c"] {
+            assert_eq!(parse(text).unwrap().as_str(), text);
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! `OUTBOUND_PROXY`: how a process reaches another organisation's JSON-RPC, which is a follower's upstream or an old node.
+//!
+//! An `https://` URL is tunnelled with `CONNECT`, so the proxy sees neither calls nor tokens. An `http://` URL is forwarded,
+//! because proxies usually refuse tunnels to other ports than 443. Hosts in `NO_PROXY` are called directly.
+//!
+//! `HTTPS_PROXY` is only mentioned in errors. Machines and the Compose file set it for other traffic, so honouring it would
+//! reroute deployments that work.
+
+use std::{env, fmt, str::FromStr};
+
+use hyper_util::client::proxy::matcher::Matcher;
+use reqwest::{ClientBuilder, NoProxy, Proxy, StatusCode, Url};
+
+use crate::{
+    http_client::{ServerFault, root_cause},
+    http_url,
+    url_secrets::{self, Secrets},
+    user_file::value,
+};
+
+/// Variables that tell other programs of a proxy.
+const CONVENTIONAL_VARIABLES: [&str; 4] =
+    ["HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy"];
+
+/// The URL of a proxy. It is shown without its credentials.
+#[derive(Clone)]
+pub struct ProxyUrl(Url);
+
+/// A text that is no [`ProxyUrl`]. It is not repeated, since it may hold a password.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "expected an HTTP proxy, as http://host:port or http://NAME:PASSWORD@host:port; percent-encode / ? and # in a password"
+)]
+pub struct InvalidProxy;
+
+impl FromStr for ProxyUrl {
+    type Err = InvalidProxy;
+
+    fn from_str(text: &str) -> Result<Self, InvalidProxy> {
+        // As for curl, the scheme is optional, so that the value of HTTPS_PROXY can be copied.
+        let scheme = if text.contains("://") { "" } else { "http://" };
+        let url = http_url::parse(&format!("{scheme}{}", text.trim())).ok_or(InvalidProxy)?;
+
+        // Anything behind the host is usually the rest of a password, whose beginning would be shown as the host.
+        let ends_with_host = url.path() == "/" && url.query().is_none() && url.fragment().is_none();
+        let client_accepts_it = Matcher::builder()
+            .all(url.to_string())
+            .build_strict()
+            .is_ok();
+
+        (ends_with_host && client_accepts_it)
+            .then_some(Self(url))
+            .ok_or(InvalidProxy)
+    }
+}
+
+impl fmt::Display for ProxyUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&url_secrets::shown(self.0.as_str()))
+    }
+}
+
+impl fmt::Debug for ProxyUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// The proxy of a process, if it has one, and the exceptions. The default has none.
+#[derive(Clone, Debug, Default)]
+pub struct Outbound {
+    proxy: Option<ProxyUrl>,
+    /// The entries of `NO_PROXY`, separated by commas.
+    exceptions: String,
+    /// A conventional variable that is set although `OUTBOUND_PROXY` is not.
+    ignored_variable: Option<&'static str>,
+}
+
+impl Outbound {
+    /// Takes the values of `OUTBOUND_PROXY` and `NO_PROXY`.
+    pub fn new(proxy: Option<ProxyUrl>, no_proxy: Option<&str>) -> Self {
+        let is_set = |name: &&str| env::var_os(name).is_some_and(|text| !text.is_empty());
+        let conventional = CONVENTIONAL_VARIABLES.into_iter().find(is_set);
+
+        Self {
+            ignored_variable: conventional.filter(|_| proxy.is_none()),
+            exceptions: value::comma_separated(no_proxy.unwrap_or_default()),
+            proxy,
+        }
+    }
+
+    /// Makes a client use this proxy, and none from the environment.
+    ///
+    /// # Errors
+    /// When the client does not accept the proxy's URL.
+    pub fn apply(&self, client: ClientBuilder) -> reqwest::Result<ClientBuilder> {
+        let client = client.no_proxy();
+        let Some(ProxyUrl(url)) = &self.proxy else {
+            return Ok(client);
+        };
+
+        let exceptions = NoProxy::from_string(&self.exceptions);
+        Ok(client.proxy(Proxy::all(url.clone())?.no_proxy(exceptions)))
+    }
+
+    /// Returns the way that such a client takes to a URL.
+    pub fn route(&self, url: &Url) -> Route {
+        // The client decides with the same matcher, but does not say what it has decided.
+        let is_used = |ProxyUrl(proxy): &ProxyUrl| {
+            let rules = Matcher::builder()
+                .all(proxy.to_string())
+                .no(self.exceptions.clone());
+            let origin = url.origin().ascii_serialization().parse();
+            origin.is_ok_and(|origin| rules.build_lossy().intercept(&origin).is_some())
+        };
+
+        Route {
+            proxy: self.proxy.clone().filter(is_used),
+            ignored_variable: self.ignored_variable,
+            url: url.clone(),
+        }
+    }
+}
+
+/// The way to one URL, which explains the failures of calls to it.
+#[derive(Clone)]
+pub struct Route {
+    url: Url,
+    proxy: Option<ProxyUrl>,
+    ignored_variable: Option<&'static str>,
+}
+
+impl Route {
+    /// Returns the secrets of the URL and of the proxy, whose error pages may repeat the request.
+    pub fn secrets(&self) -> Secrets {
+        let of_url = Secrets::of(&self.url);
+        match &self.proxy {
+            Some(ProxyUrl(proxy)) => of_url.and(Secrets::of(proxy)),
+            None => of_url,
+        }
+    }
+
+    /// Returns why a call got no response, and what a proxy has to do with it.
+    pub fn failure(&self, error: &reqwest::Error) -> String {
+        self.explain(error, root_cause(error))
+    }
+
+    /// As [`Self::failure`], with the caller's own text for the `cause`.
+    pub fn explain(&self, error: &reqwest::Error, cause: String) -> String {
+        let has_no_connection = error.is_connect() && ServerFault::behind(error).is_none();
+
+        match (&self.proxy, self.ignored_variable) {
+            (Some(proxy), _) if has_no_connection => format!(
+                "the proxy {proxy} failed: {cause}; check OUTBOUND_PROXY and its credentials, and that the proxy may reach this \
+                 host and port"
+            ),
+            (Some(proxy), _) => format!("{cause} (through the proxy {proxy})"),
+            // A firewall that drops packets shows as a timeout.
+            (None, Some(variable)) if has_no_connection || error.is_timeout() => format!(
+                "{cause}; {variable} is not used for this call, so set OUTBOUND_PROXY if it needs a proxy"
+            ),
+            (None, _) => cause,
+        }
+    }
+
+    /// Explains a response that is no JSON-RPC, if the proxy may have written it.
+    pub fn refusal(&self, status: StatusCode) -> Option<String> {
+        // Inside a tunnel only the server can respond.
+        let is_forwarded = self.url.scheme() == "http";
+        let proxy = self.proxy.as_ref().filter(|_| is_forwarded)?;
+
+        match status.as_u16() {
+            407 => Some(format!(
+                "the proxy {proxy} failed: HTTP {status}; check NAME:PASSWORD@ in OUTBOUND_PROXY"
+            )),
+            403 | 502..=504 => Some(format!(
+                "the proxy {proxy} failed, or the server behind it: HTTP {status}; check that the proxy may reach this host and port"
+            )),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,52 @@
+//! CA files and lists of URLs as people write them.
+
+use std::fs;
+
+use axolotl_tests::{followers::Credentials, ports::free_port};
+
+use super::{access::follower_of, start_chain, start_tls_gateway};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_trusts_the_second_of_two_joined_ca_files() -> anyhow::Result<()> {
+    let mut cluster = start_chain(1).await?;
+    let credentials = Credentials::create(&cluster)?;
+    let port = start_tls_gateway(&mut cluster, &credentials).await?;
+
+    let other = rcgen::generate_simple_self_signed(["other.example".to_owned()])?;
+    let own = fs::read_to_string(credentials.certificate())?.replace('\n', "\r\n");
+    let bundle = cluster.home().join("both.pem");
+    fs::write(
+        &bundle,
+        format!("{}\u{feff}{own}", other.cert.pem().trim_end()),
+    )?;
+
+    for setting in ["FOLLOW_CA_FILE", "SSL_CERT_FILE"] {
+        let follower = follower_of(&cluster, &format!("https://127.0.0.1:{port}"))?
+            .with(setting, bundle.display())
+            .started(&mut cluster)?;
+        follower.wait_ready().await?;
+        follower.stop().await?;
+    }
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn urls_that_spaces_or_line_ends_separate_are_each_used() -> anyhow::Result<()> {
+    let mut cluster = start_chain(1).await?;
+    let node = cluster.rpc("node1")?;
+    let closed = format!("http://127.0.0.1:{}/", free_port()?);
+
+    let registries = format!("{closed} {}\n", cluster.registry_url());
+    cluster
+        .start_gateway_with(free_port()?, &[("REGISTRY_URL", &registries)])
+        .await?;
+
+    let nodes = format!("{closed}\r\n{},", node.url());
+    let settings = [("REGISTRY_URL", ""), ("GATEWAY_NODES", &nodes)];
+    let gateway = cluster.start_gateway_with(free_port()?, &settings).await?;
+
+    let upstreams = format!("{closed} {}/", gateway.url());
+    let follower = follower_of(&cluster, &upstreams)?.started(&mut cluster)?;
+    follower.answers_like(&node).await?;
+    cluster.finish().await
+}
