@@ -112,8 +112,10 @@ impl AncestryVerifier {
     pub(super) fn add_epoch(&mut self, follower: &EpochFollower) {
         let head = &follower.tip().head;
 
-        // A record between two blocks already governs the upper block, which carries the record. So
-        // the validators who decided this block may belong to an epoch that is not listed yet.
+        // A recovery or forced record changes the validator set between two blocks, so the block
+        // that carries it is already decided by the new set. If that set is not listed yet, add it
+        // from this block's height, or the block's certificate would be checked against the old
+        // set.
         let deciding_validators = head
             .previous_validators
             .as_ref()
@@ -147,8 +149,9 @@ impl AncestryVerifier {
         let descending_heights = (1..).map(|depth| Height(top.0.saturating_sub(depth)));
         let newest_first: Vec<_> = descending_heights.zip(blocks.iter().rev()).collect();
 
-        // The sample is random, so that the source cannot know which certificates it may forge.
-        // The stride shrinks for a short batch, so that every batch has a sampled certificate.
+        // Choose at random which certificates get their signatures verified, so that the sender of
+        // the blocks cannot know which ones it could safely forge. The stride shrinks for a short
+        // batch, so that at least one certificate of every batch is verified.
         let stride = CERTIFICATE_SAMPLE_STRIDE.min(blocks.len().max(1) as u64);
         let sampled_remainder = RandomState::new().hash_one(top) % stride;
 
@@ -171,7 +174,8 @@ impl AncestryVerifier {
             Ok::<_, RepairFault>((hash, checked))
         });
 
-        // Then require each block to be the parent of the block above it.
+        // Walk down from the lowest verified block, and require each block's hash to equal the
+        // parent hash in the block above it. That proves that the block belongs to this chain.
         let mut verified_blocks = Vec::with_capacity(blocks.len());
         for outcome in outcomes {
             let height = Height(lowest.height.0.saturating_sub(1));
@@ -209,8 +213,8 @@ impl AncestryVerifier {
             return Err(RepairFault::OtherBody);
         }
 
-        // For a block that begins an epoch, prefer the proof that this node has already verified
-        // and stored to the proof from the source.
+        // If the block begins an epoch, this node may already have verified and stored its finality
+        // proof. Use that stored proof rather than the unverified one that was received.
         let begins_epoch = self.epoch_block_heights.binary_search(&height.0).is_ok();
         let stored_proof = if begins_epoch {
             local_proof(height)
@@ -263,8 +267,9 @@ impl AncestryVerifier {
                 }
             }
             FinalityProof::Record(signed) => {
-                // Following the epochs has already shown that one begins at this block, so only the
-                // authority's signature on the adopting record is left to check.
+                // This block is final because a signed epoch record names it, not by a commit
+                // certificate. `EpochFollower` has already established whether an epoch begins
+                // here, so only the record's signature by the chain's authority is left to verify.
                 let known_sets = self.validator_sets.iter().map(|(_, set)| set);
                 if !begins_epoch
                     || !is_signed_by_authority(&self.spec, validators, known_sets, signed)
@@ -287,7 +292,8 @@ pub(super) fn decode_final_block(
     let decode_transaction = |raw: &[u8]| {
         if !recover_all_senders {
             let tx = Transaction::from_stored(raw, Address::ZERO)?;
-            // A creation needs its sender, to verify the contract address in its receipt.
+            // Only a contract creation needs its real sender, from which the contract address in
+            // its receipt is derived and verified.
             if !tx.is_create() {
                 return Ok(tx);
             }

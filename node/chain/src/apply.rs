@@ -104,8 +104,9 @@ impl BlockImporter<'_> {
         match &raw.proof {
             FinalityProof::Certificate(certificate) => self.apply_decided(certificate, execute),
             FinalityProof::Record(signed) => {
-                // A record can be accepted without adopting this block, for example because it is
-                // already in force. Only a tip that has moved shows that the block was applied.
+                // The block's proof is an epoch record that should make it final ("adopt" it). But
+                // `apply_record` can succeed without appending the block, for example if the record
+                // is already in force. So check that the tip has reached this height.
                 let outcome = self.apply_record(height, signed, Some(&raw.block))?;
                 if outcome.is_ok() && self.chain.tip().height() != height {
                     return Ok(Err(ImportRejection::NotAdopted(height)));
@@ -173,8 +174,9 @@ impl BlockImporter<'_> {
         let executed = match execution_result {
             Ok(executed) if executed.hash == proven_hash => executed,
             Ok(_) => return Ok(Err(ImportRejection::OtherBlock(height))),
-            // Blame the source, which may have sent a false body with the certified header. If the
-            // block itself is invalid, the copies from all other sources will fail too.
+            // Reject this copy of the block instead of stopping the node: the sender may have
+            // paired the certified header with a false body. If the certified block itself is
+            // invalid, the copies from all other senders will fail too.
             Err(ExecutionError::Invalid(why)) => {
                 return Ok(Err(ImportRejection::Invalid {
                     height,

@@ -115,7 +115,8 @@ impl Backfill {
             && batch.len() < MAX_LOGGED_BATCH_BLOCKS
             && batch_bytes < MAX_LOGGED_BATCH_BYTES
         {
-            // Stop at the first block that is missing, damaged or incomplete: it must be fetched.
+            // Stop at the first block that the local log lacks, or holds damaged or incomplete.
+            // That block has to be fetched from a peer.
             let height = Height(lowest.height.0 - 1);
             let stored = match self.chain.shared.read_block(height) {
                 Ok(Some(stored)) => stored,
@@ -139,8 +140,9 @@ impl Backfill {
                 .map(|tx| tx.raw().len() as u64)
                 .sum::<u64>();
 
-            // State sync logs the blocks that begin epochs without receipts. An empty block does
-            // not count as having lost them, so it gets here, and is logged again with receipts.
+            // State sync writes the blocks that begin epochs to the block log without receipts.
+            // Such a block passes the `receipts_lost` check above only if it has no transactions.
+            // Write it to the log again, this time with its empty list of receipts.
             let must_log_again =
                 begins_epoch(&stored.block.header, &proof) && transactions.is_empty();
             batch.push(VerifiedOldBlock {
@@ -277,8 +279,9 @@ fn add_older_blocks(
         return Ok(false);
     }
 
-    // Mark unverified certificates and missing receipts before the blocks are logged. After a
-    // crash, backfill takes logged blocks as they are, and would not mark them.
+    // Record which blocks have unverified certificates or no receipts before appending them to the
+    // block log. After a crash, backfill reuses the blocks that it finds in the log and does not
+    // record this for them, so they would pass as verified and complete.
     let marks = inner.block_log.marks();
     let logs_unverified_certificates = certificates == CertificateVerification::Sampled
         && blocks
@@ -299,8 +302,8 @@ fn add_older_blocks(
         let height = verified.block.header.number;
         let transactions = &verified.block.transactions;
 
-        // An earlier backfill may have indexed the block, and crashed before it lowered the oldest
-        // block.
+        // The block may be indexed already: an earlier backfill may have crashed after indexing it,
+        // but before lowering the stored height of the chain's oldest block.
         let is_indexed = inner.block_log.has(Height(height))?
             && inner.layers.height_of(&verified.hash)? == Some(height);
 
@@ -326,15 +329,18 @@ fn add_older_blocks(
                 index_entries.index_addresses(height, transactions);
             }
         } else if !logs.is_empty() && marks.without_receipts().contains(Height(height)) {
-            // The block was indexed without its receipts, so the index lacks only its logs.
+            // The block was indexed earlier, when its receipts were missing. Only the event logs
+            // from those receipts remain to be indexed.
             inner.write_store(|store| store.add_logs(height, &logs))?;
         }
 
-        // The cache may still have the version without receipts that state sync has logged.
+        // Evict the block from the cache, which may still hold the copy without receipts that state
+        // sync stored.
         inner.block_cache.lock().remove(height);
     }
 
-    // Lower the oldest block last, when both the blocks and their index entries are durable.
+    // Lower the height of the oldest block only after the blocks and their index entries are
+    // durable. Otherwise, after a crash, the node could claim to hold blocks that it has lost.
     inner.block_log.sync()?;
     inner.write_store(|store| store.add_index(&index_entries))?;
     inner.block_log.set_oldest(new_oldest)?;

@@ -38,7 +38,9 @@ impl<'a> StoredProofVerifier<'a> {
         let chain = self.chain;
         let height = proof.height();
 
-        // Among the backfilled blocks, those that begin epochs have had their proofs verified.
+        // Only backfilled blocks, which lie below `unverified_below`, are stored with unverified
+        // signatures. The exception is a block that begins an epoch: its proof is always verified
+        // before it is stored.
         let is_unverified = height < chain.shared.block_log.marks().unverified_below()
             && !read_header(block).is_ok_and(|header| begins_epoch(&header, proof));
         if !is_unverified {
@@ -48,8 +50,8 @@ impl<'a> StoredProofVerifier<'a> {
             return Ok(());
         };
 
-        // The certificate's own epoch may select the validators, because backfill has checked that
-        // it is the epoch of this height.
+        // Reuse the cached validator set if the certificate names the same epoch. That epoch number
+        // can be trusted, because backfill has checked it against the block's height.
         let validators = match self.cached_validators.take() {
             Some(previous) if previous.epoch() == certificate.epoch => previous,
             _ => chain.epochs().validators_at(height)?,

@@ -92,8 +92,9 @@ impl Chain {
         let logged_height = self.shared.logged_height_at_open;
         let (discarded_epoch, discarded_height) = self.shared.discarded_checkpoint;
 
-        // A checkpoint that was discarded in an earlier epoch no longer counts: the chain has
-        // either passed its height, or abandoned its blocks.
+        // A discarded checkpoint shows that this node once reached its height. Ignore that height
+        // once a later epoch has begun: by then the chain has either passed it, or abandoned the
+        // checkpoint's blocks.
         if self.head().validators.epoch() > discarded_epoch {
             logged_height
         } else {
@@ -371,8 +372,9 @@ impl Chain {
 
         let oldest = self.oldest_state();
         if height < oldest {
-            // Blame the late start only while nothing has been pruned. After that, the state would
-            // be gone even if this node had started earlier.
+            // Report `NeverHeld` (this node started from a later state, by state sync or a restore)
+            // only while no state has been pruned. Once pruning has begun, the requested state
+            // would be gone even if the node had held it, so report `Pruned`.
             let first = self.first_state();
             if oldest <= first {
                 return Err(StateUnavailable::NeverHeld {
@@ -427,8 +429,8 @@ impl Chain {
         max_count: usize,
         max_bytes: usize,
     ) -> Result<Vec<RawBlock>, StorageError> {
-        // If the replay stopped at a damaged block, the log holds blocks above the head. Serve
-        // those too: they are final, and may be the last copies.
+        // If the replay at startup stopped at a damaged block, the block log holds blocks above the
+        // head. Serve those too: they are final, and may be the last copies anywhere.
         let head = self.head().height();
         let last_height = head.max(self.shared.logged_height_at_open);
 
@@ -438,7 +440,8 @@ impl Chain {
         while height <= last_height && blocks.len() < max_count {
             let read_result = self.shared.raw_block(height);
 
-            // Damage above the head is not noted for repair: catching up fetches those blocks.
+            // Do not queue a damaged block above the head for repair: the node fetches that block
+            // anyway when it catches up with its peers.
             if height > head && read_result.is_err() {
                 break;
             }
@@ -474,7 +477,8 @@ impl Chain {
         let record = if height <= self.head().height() {
             self.shared.note_if_damaged(read_record())?
         } else if height <= self.shared.logged_height_at_open {
-            // The block is final but not replayed yet. Damage above the head is not noted.
+            // The block is in the log but above the head: final, but not replayed yet. If it is
+            // damaged, do not queue it for repair, because catching up fetches it anyway.
             read_record().ok().flatten()
         } else {
             None
@@ -494,7 +498,8 @@ impl Chain {
             return Ok(None);
         };
 
-        // A request for the genesis block or below is answered with the first block above it.
+        // The genesis block and lower heights have no certificate. For those, `raw_blocks` returns
+        // the first block after the genesis, whose certificate is not the one asked for.
         if raw.proof.height() != height {
             return Ok(None);
         }

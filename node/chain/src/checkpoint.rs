@@ -55,9 +55,10 @@ pub(super) struct Checkpointer {
 impl Checkpointer {
     /// Creates the schedule for a chain whose last checkpoint is at `height`.
     pub(super) fn new(height: u64) -> Self {
-        // All validators apply the same blocks. If they all wrote their checkpoints at the same
-        // time, every quorum would be slow. So checkpoints are due up to a quarter before the
-        // overlay is full, and the first interval is shortened, both by random amounts.
+        // All validators apply the same blocks, so they would all write their checkpoints at the
+        // same time, and slow down every quorum. Stagger them at random: a checkpoint is due up to
+        // 25% before the in-memory state changes (the overlay) reach their size limit, and the
+        // first interval is shortened.
         let overlay_due_percent = 100 - usize::from_le_bytes(random_bytes()) % 25;
         let interval_due_percent = 100 - u32::from_le_bytes(random_bytes()) % 75;
 
@@ -224,7 +225,8 @@ impl CheckpointScheduler<'_> {
         let overlay_limit_bytes = self.overlay_limit_bytes();
         let is_due = checkpointer.is_due(overlay, overlay_limit_bytes, &self.shared.options);
 
-        // A running checkpoint should be finished by the time the next one is needed.
+        // The next checkpoint is due or will be soon, and cannot start before the running one ends.
+        // So let the running one finish at full speed, without its pauses.
         if is_due || overlay.bytes >= overlay_limit_bytes / 2 {
             checkpointer.stop_pacing();
         }
@@ -234,14 +236,15 @@ impl CheckpointScheduler<'_> {
             return Ok(());
         }
 
-        // Waiting for a running checkpoint delays blocks. Do so only to bound the memory, when the
-        // overlay has reached twice its limit.
+        // Waiting for the running checkpoint to finish would delay new blocks. Wait only when the
+        // state changes in memory have reached twice their limit, to keep memory use bounded.
         if !checkpointer.is_idle() && overlay.bytes < 2 * overlay_limit_bytes {
             return Ok(());
         }
         checkpointer.join_and_warn_if_slow()?;
 
-        // Release the checkpoints that joiners no longer read, so that their pages can be reused.
+        // Release the old checkpoints that peers in state sync no longer download, so that the
+        // state store can reuse their disk pages.
         self.shared.served_checkpoints.lock().expire(Instant::now());
 
         if !is_due {
@@ -251,7 +254,9 @@ impl CheckpointScheduler<'_> {
             return Ok(());
         };
 
-        // A requested checkpoint is not paced: its sender is dropped at once.
+        // The writer thread pauses between slices of work for as long as `pacing_sender` lives.
+        // Someone is waiting for an explicitly requested checkpoint, so in that case drop the
+        // sender at once.
         let (pacing_sender, pacing_receiver) = mpsc::sync_channel(0);
         let is_paced = !checkpointer.is_checkpoint_requested;
         checkpointer.write_throttle = is_paced.then_some(pacing_sender);
@@ -275,7 +280,8 @@ impl CheckpointScheduler<'_> {
         let write_checkpoint = move || -> Result<(), StorageError> {
             let started_at = Instant::now();
 
-            // The next start does not scan the log below the checkpoint, and relies on the index.
+            // Make the block log's index durable first. On restart the node does not rescan the log
+            // below the checkpoint, and finds those blocks only through the index.
             block_log.sync_index()?;
             at_low_priority(|| {
                 let mut pace = pacer(pacing_receiver, PAUSE);
@@ -316,7 +322,8 @@ impl CheckpointScheduler<'_> {
         let _tip_guard = self.shared.tip_lock.read();
         let tip = self.shared.tip();
 
-        // An unpublished block may be lost in a crash. A checkpoint must not be ahead of the log.
+        // Do not checkpoint a tip that is not published (synced to disk) yet. A crash could lose
+        // its block, and leave the checkpoint ahead of the block log.
         if tip.head.height_and_epoch() != self.shared.head.borrow().height_and_epoch() {
             return Ok(None);
         }
@@ -335,7 +342,8 @@ impl CheckpointScheduler<'_> {
         if height >= self.shared.logged_height_at_open {
             self.shared.block_log.end()
         } else {
-            // The log holds blocks that are not replayed yet. The next start must find them again.
+            // The block log holds blocks above this checkpoint that are not replayed yet. The next
+            // start must scan from the same position as this start did, or it would miss them.
             self.shared.log_scan_start_at_open
         }
     }
@@ -356,8 +364,9 @@ fn pacer(pacing_receiver: mpsc::Receiver<()>, pause: Duration) -> impl FnMut() {
 
 /// Makes readers use the checkpoint that was just written, instead of the frozen changes in memory.
 fn switch_to_new_checkpoint(layers: &LayeredState) -> Result<(), StoreError> {
-    // Backfill and repair add index entries to the store concurrently. With this lock, either this
-    // view includes those entries, or their writer installs a newer view afterwards.
+    // Backfill and block repair add index entries to the store from other threads. The lock keeps a
+    // stale read view from hiding those entries: either the view opened here includes them, or the
+    // other thread installs a newer view afterwards.
     let _view_order_guard = layers.lock_view_order();
     let (_, base) = layers.store().base()?;
     layers.finish_checkpoint(base);

@@ -130,8 +130,8 @@ impl Tip {
             validator_sets: Arc::clone(&self.validator_sets),
         };
 
-        // An adopted block can begin two epochs: first that of the planned record which it carries,
-        // and then that of the record which adopts it.
+        // One block can begin two epochs, in this order: first by a planned (ordinary) epoch record
+        // in its body, and then by a recovery or forced record that serves as its finality proof.
         if let Some(set) = planned_validator_set(spec, block) {
             new_tip = new_tip.governed_by(set, None);
         }
@@ -235,7 +235,8 @@ impl Tip {
             .next()
             .ok_or_else(|| StorageError::fatal(FatalFault::NoValidators))?;
 
-        // A head has previous validators only if an epoch ends at its block.
+        // `previous_validators` is set only at an epoch boundary. `checkpoint.begins` says whether
+        // a new epoch begins right after the checkpoint's block.
         let previous_validators = sets_newest_first.next().filter(|_| checkpoint.begins);
         let is_genesis = checkpoint.hash == checkpoint.genesis;
 

@@ -164,7 +164,8 @@ impl BlockFeed {
             );
         }
 
-        // The opening blocks are not consecutive, so each is sent in a frame of its own.
+        // The stream opens with the earlier blocks that begin epochs. Their heights are not
+        // consecutive, as those within a frame must be, so each gets a frame of its own.
         let opening_height = self
             .unsent_epoch_blocks
             .as_mut()
@@ -185,7 +186,8 @@ impl BlockFeed {
         let mut results = Vec::new();
         if opening_height.is_none() {
             if self.includes_receipts {
-                // Blocks whose results do not fit are left for the next frame.
+                // If a block's receipts and revert reasons would exceed the frame's size limit,
+                // leave that block and those after it for the next frame.
                 results = self.read_results(from, blocks.len())?;
                 blocks.truncate(results.len());
             }

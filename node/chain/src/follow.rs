@@ -152,14 +152,16 @@ impl EpochFollower {
             return Err(EpochFollowFault::BodyMismatch(height));
         }
 
-        // Work on copies of the tip and the timelines, so that an error changes nothing.
+        // Update copies of `self.tip` and `self.timelines`, so that a rejected block leaves the
+        // follower unchanged.
         let mut timelines = self.timelines.clone();
         let mut parent_tip = self
             .tip
             .at_parent_of(&block.header)
             .ok_or(EpochFollowFault::OutOfOrder(height))?;
 
-        // Records that took effect directly below the block determine its validators.
+        // First apply the epoch records that took effect between the parent and this block, because
+        // they determine which validators may certify the block.
         for signed in &raw.epoch_records {
             if self.record_takes_effect(&parent_tip, signed, None, height)? {
                 parent_tip = parent_tip.after_record(spec, Arc::clone(signed));
@@ -167,7 +169,8 @@ impl EpochFollower {
             }
         }
 
-        // The block is final by a certificate of those validators, or by a record that adopts it.
+        // Verify that the block is final. The proof is either a commit certificate from the
+        // validators of its epoch, or an epoch record that declares the block final.
         let hash = block.hash();
         if raw.proof.block() != Some(Hash(hash.0)) || raw.proof.height() != height {
             return Err(EpochFollowFault::ProofMismatch(height));
@@ -185,8 +188,9 @@ impl EpochFollower {
             }
         }
 
-        // Check a planned record although its block is certified. An attacker with a quorum of an
-        // old epoch's keys can certify any block, but cannot sign a record as the authority.
+        // Verify a planned (ordinary) epoch record in the block, even though the block is proven
+        // final. An attacker who holds a quorum of an old epoch's validator keys can certify any
+        // block, but cannot forge the signature of the chain's authority on the record.
         if let Some(signed) = block.record()
             && signed.record.kind.is_planned()
         {
@@ -225,7 +229,8 @@ impl EpochFollower {
             .clone()
             .filter(|last| last.proof.height() == height);
         let (block, mut verified) = match already_followed {
-            // Keep the proof that was verified the first time. The one in `raw` may be forged.
+            // This block was already verified, so keep the proof from that time. The proof in `raw`
+            // is unchecked and may be forged.
             Some(followed) => {
                 if followed.block != raw.block {
                     return Err(EpochFollowFault::OutOfOrder(height));
@@ -385,7 +390,8 @@ impl Tip {
             return (header.parent_hash == self.head.hash).then(|| self.clone());
         }
 
-        // The parent was skipped, so only its height and hash are known.
+        // The follower skipped the parent block, so build a placeholder head from the parent's
+        // height and hash, which are all that `header` reveals about it.
         let head = Head {
             header: Header {
                 number: parent_height,

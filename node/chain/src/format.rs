@@ -16,15 +16,17 @@ use super::{SharedChainState, StorageError};
 pub(super) fn enable_compact_formats_if_allowed(
     shared: &SharedChainState,
 ) -> Result<(), StorageError> {
-    // Check both formats each time, because state sync replaces the store.
+    // Check both the block log and the state store on every call: state sync replaces the store,
+    // and the new one may not use the compact format yet.
     let store = shared.layers.store();
     let is_already_compact = shared.block_log.compresses() && store.has_short_index();
     if is_already_compact || !allows_compact_formats(shared) {
         return Ok(());
     }
 
-    // Mark the data directory first, so that release 0.5 refuses to open it. That release would
-    // otherwise take the new formats for damage, and replace the state store.
+    // Mark the data directory before writing any compact data, so that release 0.5 refuses to open
+    // it. That release would otherwise mistake the compact formats for corruption, and replace the
+    // state store.
     shared.options.access.change(|| note_compact(&shared.dir))?;
     shared.block_log.begin_compressing();
     store.begin_short_index();
@@ -46,7 +48,8 @@ fn has_record_enabled_short_signatures(shared: &SharedChainState) -> bool {
     let tip = Arc::clone(&shared.tip().head);
     let record_hash = tip.validators.record_hash();
 
-    // Only a new epoch record changes the parameters, so read the state once for each record.
+    // Chain parameters change only with a new epoch record. If short signatures were already found
+    // disabled under the current record, skip reading the state again.
     let mut forbidding_record = shared.record_forbidding_compact_formats.lock();
     if *forbidding_record == Some(record_hash) {
         return false;

@@ -120,8 +120,8 @@ impl HistoryVerifier {
     /// # Errors
     /// If the block is not proven to be final on this chain. Nothing has changed then.
     pub fn follow(&mut self, raw: &RawBlock) -> Result<(), EpochFollowFault> {
-        // Do not recover the senders. That would be most of the work, and the certificate already
-        // covers the transactions.
+        // Do not recover the transactions' senders from their signatures. That would be most of the
+        // work, and the block's commit certificate already proves the transactions.
         let block = Block::decode_with(&raw.block, |encoded| {
             let mut transactions = Vec::new();
             for (index, bytes) in encoded.iter().enumerate() {

@@ -59,8 +59,8 @@ impl ChainIndexes<'_> {
     /// # Errors
     /// When the store fails, or the transaction may be in a damaged block.
     pub fn transaction(&self, hash: &B256) -> Result<TransactionLookup, StorageError> {
-        // A pruned or damaged block must not hide a transaction that is in another block. So it is
-        // reported only after all positions have been tried.
+        // The index may return several candidate positions for one hash. Report a pruned or damaged
+        // block only after trying them all, because another candidate may hold the transaction.
         let mut fallback_result = Ok(TransactionLookup::Unknown);
         for (height, index) in self.possible_positions(hash)? {
             match self.transaction_at(hash, height, index) {
@@ -106,7 +106,8 @@ impl ChainIndexes<'_> {
         let to_stored_position =
             |(Height(height), index)| (height, u32::try_from(index).unwrap_or(u32::MAX));
 
-        // The index also has entries of pruned blocks, and of blocks that are not published yet.
+        // Clamp the range to the blocks from the oldest one to the head. The index also has entries
+        // for pruned blocks, and for applied blocks that are not durable and visible yet.
         let oldest_block = self.chain.oldest_block();
         let above_head = self.chain.head().height().next();
         let start = to_stored_position(range.start.max((oldest_block, 0)));
@@ -157,8 +158,9 @@ impl ChainIndexes<'_> {
         }
         let mut candidates = intersection.unwrap_or_default();
 
-        // The logs of blocks without receipts are not indexed. Include those blocks, so that the
-        // caller notices the gap instead of silently missing their logs.
+        // If this node lacks a block's receipts, the block's logs are not indexed. Return such
+        // blocks as candidates too, so that the caller notices the missing receipts instead of
+        // silently omitting their logs.
         let searched = BlockRanges::of(Height(*heights.start()), Height(*heights.end()));
         let unindexed = self
             .chain

@@ -24,7 +24,7 @@ fn a_checkpoint_pauses_after_each_slice_of_work() {
 }
 
 #[test]
-fn a_checkpoint_no_longer_pauses_once_pacing_is_stopped() {
+fn a_checkpoint_writer_no_longer_pauses_once_its_throttle_is_released() {
     let (leisure, hurry) = mpsc::sync_channel(0);
     let mut checkpointer = Checkpointer::new(0);
     checkpointer.write_throttle = Some(leisure);
@@ -42,7 +42,7 @@ fn a_checkpoint_no_longer_pauses_once_pacing_is_stopped() {
 }
 
 #[test]
-fn joining_nodes_can_trigger_only_one_checkpoint_per_interval() {
+fn state_sync_requests_from_peers_trigger_at_most_one_checkpoint_per_interval() {
     let (mut checkpointer, start) = (Checkpointer::new(0), Instant::now());
     for (seconds, head, expected) in [(0, 5, 5), (29, 9, 5), (30, 12, 12), (59, 20, 12)] {
         let now = start + Duration::from_secs(seconds);

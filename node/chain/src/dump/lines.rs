@@ -44,7 +44,8 @@ pub(super) fn write(
         header.timestamp
     )?;
 
-    // The preimages include every account that ever existed. Deleted accounts are skipped.
+    // `preimages` lists the address of every account that ever existed, so skip the accounts that
+    // have since been deleted from the state.
     let mut state_root = AccountsRoot::default();
     while let Some((key, address)) = writer.preimages.next_account()? {
         if let Some(account) = state.account(&key)? {
@@ -104,7 +105,7 @@ impl<W: Write> DumpLineWriter<'_, W> {
         let mut has_opened_field = false;
 
         while let Some((key, slot)) = self.preimages.next_slot(account_key)? {
-            // The preimages include slots that have been cleared since they were written.
+            // `preimages` lists every slot that was ever written, so skip those that are now zero.
             let value = self.state.storage(account_key, &key)?;
             if value.is_zero() {
                 continue;

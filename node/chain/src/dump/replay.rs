@@ -63,7 +63,8 @@ pub(super) fn collect_preimages(
         pending.add(executed.diff);
 
         if pending.bytes >= BATCH_BYTES {
-            // Release the view before writing: the store cannot reuse pages that a view refers to.
+            // Close the read view before writing: the store cannot reuse disk pages that an open
+            // view refers to, so its file would grow.
             drop(store_view);
             store.add_copied(&[pending.diff], &[])?;
             store_view = store.base()?.1;

@@ -132,7 +132,7 @@ fn dumped_accounts_have_the_same_fields_as_in_a_geth_dump() {
 }
 
 #[test]
-fn cleared_slots_are_left_out_and_rewritten_ones_appear_once() {
+fn a_dump_omits_cleared_storage_slots_and_lists_overwritten_slots_once() {
     let (_dir, chain) = new_chain();
     grow(&chain, 30);
     let accounts = dumped(&chain).unwrap();
@@ -165,7 +165,9 @@ fn a_dump_reflects_contract_creations_self_destructs_and_delegations() {
     };
     let signature = signer(2).sign_hash_sync(&tx.signature_hash()).unwrap();
     let delegation = decoded(&TxEnvelope::from(tx.into_signed(signature)));
-    // Both set slot 1 to 2; the second then destroys itself in favour of 0xee.
+
+    // Both constructors set slot 1 to 2. The second then self-destructs, and sends its balance to
+    // address 0xee.
     let (kept, destroyed) = (creation(0, "6002600155"), creation(1, "600260015560eeff"));
     commit(&chain, vec![kept, destroyed, delegation]);
 
@@ -180,7 +182,7 @@ fn a_dump_reflects_contract_creations_self_destructs_and_delegations() {
 }
 
 #[test]
-fn fork_schedules_roles_and_rewards_set_by_epoch_records_are_dumped() {
+fn a_dump_includes_the_fork_schedule_roles_and_block_rewards_set_after_genesis() {
     let (_dir, chain) = new_chain();
     let [treasury, administrator] = [0x7e, 0xad].map(Address::repeat_byte);
     let (fork, height) = (Fork::OSAKA, Height(3));
@@ -207,7 +209,7 @@ fn fork_schedules_roles_and_rewards_set_by_epoch_records_are_dumped() {
 }
 
 #[test]
-fn a_recovered_and_restarted_chain_is_dumped_if_its_snapshot_had_blocks() {
+fn a_chain_restarted_from_a_snapshot_can_be_dumped_only_if_the_snapshot_included_blocks() {
     let (_dir, old) = new_chain();
     grow_by(&old, 3, &[1, 2, 3]);
     let locked = built(&old, block_txs(4), Vec::new());
@@ -218,6 +220,7 @@ fn a_recovered_and_restarted_chain_is_dumped_if_its_snapshot_had_blocks() {
         .unwrap();
     grow_by(&old, 6, &[1, 2, 5]);
     old.close().unwrap();
+
     for with_blocks in [true, false] {
         let mut file = Vec::<u8>::new();
         old.snapshots()
@@ -225,12 +228,14 @@ fn a_recovered_and_restarted_chain_is_dumped_if_its_snapshot_had_blocks() {
             .unwrap();
         let (_dir, chain) = new_chain();
         chain.snapshots().import(&mut &file[..]).unwrap();
+
         let head = chain.head();
         let base = (head.height(), Hash(head.hash.0));
         let record = restart_record(&head.validators, base, [11, 12, 13, 14].map(member).into());
         let signed = record.sign(&chain.spec().chain, &authority());
         chain.recovery().activate(&signed, None).unwrap();
         grow_by(&chain, 8, &[11, 12, 13]);
+
         match (with_blocks, dumped(&chain)) {
             (true, Ok(accounts)) => assert_eq!(accounts[&signer(0).address()]["nonce"], 8),
             (false, Err(DumpError::Pruned { .. })) => {}
@@ -264,9 +269,10 @@ fn a_dump_refuses_a_genesis_document_with_different_accounts() {
 }
 
 #[test]
-fn a_missing_preimage_fails_the_dump() {
+fn a_dump_fails_with_a_state_root_mismatch_if_a_slot_key_preimage_is_missing() {
     let (_dir, chain) = new_chain();
-    // Its only new key is a slot of the history contract.
+    // The only state key that this empty block adds is a slot of the EIP-2935 history contract.
+    // Collecting preimages only up to the genesis, as below, misses that slot.
     commit(&chain, Vec::new());
     let scratch = tempfile::tempdir().unwrap();
     let path = scratch.path().join("genesis.json");
