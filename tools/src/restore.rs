@@ -219,8 +219,9 @@ async fn start(
 ) -> anyhow::Result<ExitCode> {
     let startup = args.startup(&mut settings, environment)?;
 
-    // The launch waits for the chain to take transactions, which the chain cannot do until the
-    // registry has the decision. So both run concurrently, and a refused decision ends the wait.
+    // `launch` waits until the chain takes transactions, and the chain cannot do so before the
+    // registry has accepted the request for a takeover or forced recovery. So submit that request
+    // concurrently. If the registry refuses it permanently, stop waiting.
     let submit_decision = async {
         match &decision {
             Some(decision) => decision.submit(&startup, &settings.sources).await,

@@ -86,7 +86,8 @@ pub(super) fn snapshot_holdings(
     snapshot: &Path,
     spec: &Arc<ChainSpec>,
 ) -> anyhow::Result<HeldBlocks> {
-    // The file's last record counts the older blocks, so they need not be read now.
+    // The snapshot's last record says how many blocks the file holds below the block of its state,
+    // so those blocks need not be read now.
     let recorded_count = File::open(snapshot).ok().and_then(older_blocks_in);
     let (older_blocks, history) = read_file(snapshot, |file| match recorded_count {
         Some(count) if count > 0 => Ok((count, verify_state(spec, file)?)),
@@ -271,7 +272,8 @@ impl Backup {
         let setting = |name| startup.plan.text(Role::Registry, name);
         let destination = setting("BACKUP_URL").filter(|url| !self.is_archive_at(url))?;
 
-        // The flags give access to the source of the restore, so here the settings come first.
+        // The password and credentials flags are meant for the backup that is being restored. For
+        // this other archive, the chain's settings take precedence over them.
         let setting_or_flag =
             |name, flag: &Option<PathBuf>| setting(name).map(PathBuf::from).or(flag.clone());
         let flags = &args.access;

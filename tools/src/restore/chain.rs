@@ -80,7 +80,8 @@ impl ChainInputs {
             &mut |_| {},
         )?;
 
-        // The open node holds the lock of its directory, so it cannot start while it is being read.
+        // Opening the node's data takes the lock on its directory, so the node's process cannot
+        // start while the data is being read.
         let node = match &self.state_source_dir {
             Some(path) => Some(StoppedNode::open(path, &node_password(&restore.startup))?),
             None => None,
@@ -99,11 +100,12 @@ impl ChainInputs {
             "the surviving node has received more blocks since the plan was made; repeat this command"
         );
 
-        // Open the sources only now: opening the node may have changed its files, which are one of
-        // the sources.
+        // Open the sources of old blocks only now. The node's directory is one of them, and opening
+        // the node above may have changed its files.
         let mut sources = history_sources.open(restore);
 
-        // The open node also has the blocks that it has regained from its consensus log.
+        // Read from the opened node first: unlike a reader of its files, it also has the blocks
+        // that it has recovered from its consensus log.
         if let Some(node) = &node {
             sources
                 .0

@@ -184,8 +184,9 @@ impl MountedVolumeClaims {
     fn roll_back(&self, staged_node: &Path) -> anyhow::Result<()> {
         let registry_copy = self.registry_volume_dir.join(WORK);
 
-        // The store is moved last. Unless it is still staged, the claims hold a finished restore or
-        // unrelated data, and neither may be touched.
+        // `publish` moves the registry's database last, so an interrupted run leaves it in the work
+        // directory. If it is not there, the volumes hold a finished restore or unrelated data, and
+        // neither may be touched.
         let was_interrupted = staged_node.exists()
             && store::directory(&registry_copy).exists()
             && !store::directory(&self.registry_volume_dir).exists();
@@ -212,15 +213,17 @@ impl MountedVolumeClaims {
     fn publish(&self, staged_node: &Path, staged_registry: &Path) -> anyhow::Result<()> {
         self.check_empty()?;
 
-        // The registry was staged on node1's claim, and a rename cannot cross file systems.
+        // Copy the registry's files to its own volume first. They were built on node1's volume, and
+        // a rename cannot cross file systems.
         let registry_copy = self.registry_volume_dir.join(WORK);
         if registry_copy.exists() {
             fs::remove_dir_all(&registry_copy).at("remove", &registry_copy)?;
         }
         copy_tree(staged_registry, &registry_copy)?;
 
-        // Remove the authority key from node1's claim before the validator is moved into place, so
-        // that no interruption leaves the key there. A repeated restore stages the registry again.
+        // Remove the authority key from node1's volume before the validator's data is moved into
+        // place, so that no interruption leaves the key there. This deletes the staged registry,
+        // which a rerun of the restore would build again.
         let trash = self.node_volume_dir.join(WORK).join("spent");
         if trash.exists() {
             fs::remove_dir_all(&trash).at("remove", &trash)?;
@@ -230,8 +233,9 @@ impl MountedVolumeClaims {
             .at("remove", staged_registry)?;
         remove_if_there(&self.node_volume_dir.join(WORK).join(AUTHORITY_KEY_COPY))?;
 
-        // Move the registry's store last, which makes an interruption harmless. A registry without
-        // a store does not start the validator, and forms no new chain while node1's claim exists.
+        // Move the registry's database last, which makes an interruption harmless. A registry
+        // without a database does not start the validator, and creates no new chain while node1's
+        // volume claim exists.
         for (staged, claim) in [
             (staged_node, &self.node_volume_dir),
             (registry_copy.as_path(), &self.registry_volume_dir),

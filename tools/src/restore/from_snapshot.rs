@@ -99,7 +99,8 @@ pub async fn run(
     let code = Box::pin(up::launch(startup.clone(), &settings)).await?;
 
     // In the foreground, `launch` returns only when the chain has stopped, which is too late to
-    // deliver the older blocks. In that case the registry serves them to the nodes while it runs.
+    // send the nodes the older blocks that they started without. In that case the registry has
+    // served those blocks to the nodes while the chain was running.
     let is_chain_running = code == ExitCode::SUCCESS && startup.detach;
     if let Some(history) = history.filter(|_| is_chain_running) {
         Box::pin(history.deliver(&startup, &settings.sources)).await?;

@@ -261,14 +261,15 @@ impl DeferredHistory {
         let backup_url = restore.startup.plan.text(Role::Registry, "BACKUP_URL");
         let is_served_later =
             |source: &HistorySource| match archive_at(&source.location, &restore.survey) {
-                // An archive is served by this command if it starts the chain, or by the archiver
-                // if the chain goes on writing to that archive.
+                // The nodes can get an archive's blocks later from this command, if it starts the
+                // chain, or from the archiver, if the restored chain keeps writing to that archive.
                 Some(archive) => {
                     restore.target.starts_chain()
                         || backup_url.is_some_and(|url| archive.is_archive_at(url))
                 }
-                // Old disks cannot be read later: the registry's pod does not mount the disks of
-                // the restore Job, and the playbooks move them away.
+                // Under Helm or Ansible, old disks cannot be read after the restore: the registry's
+                // pod does not mount the restore Job's disks, and the playbooks move them away.
+                // Only snapshot files stay readable.
                 None if matches!(restore.target, RestoreTarget::Claims(_)) => {
                     matches!(source.location, HistorySourceLocation::Snapshot(..))
                 }
@@ -282,8 +283,9 @@ impl DeferredHistory {
         let (archives, files) = later_sources.0.iter().cloned().partition(is_archive);
         let in_archives = ReadableHistorySources(archives).open(restore).holds();
 
-        // If the archives reach down to the oldest block, defer only their blocks. The few blocks
-        // above them are then loaded before the start, and the archiver can finish on its own.
+        // If the archives reach down to the oldest block, postpone only the blocks that they hold.
+        // The few newer blocks are then loaded before the chain starts, so the archiver can serve
+        // all the rest without any other source.
         let oldest = restore.history_sources.oldest_block();
         let deferrable = if in_archives.contains(oldest) {
             in_archives
@@ -361,8 +363,8 @@ impl DeferredHistoryDelivery {
             site::registry_client(startup, sources).context("its registry is not running");
         let served = async { self.serve(&registry?).await };
 
-        // Starting the chain has installed handlers for both signals, and tokio never removes them.
-        // The signals would be ignored unless they are handled here.
+        // Starting the chain has installed handlers for SIGINT and SIGTERM, and tokio never removes
+        // them. Both signals would be ignored unless they are handled here.
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
         let outcome = tokio::select! {
@@ -396,7 +398,8 @@ impl DeferredHistoryDelivery {
         );
         drop(self.volume_copies_temp_dir);
 
-        // Some node holds each restored block now, and the other nodes copy it from their peers.
+        // Each restored block is now on at least one node. Wait for the other nodes to copy the
+        // blocks from their peers.
         let restored = promised.union(&to_serve.without(&still_missing));
         let Some(floor) = restored.first() else {
             return Ok(());
@@ -465,7 +468,8 @@ pub(super) fn load(
             return Ok(());
         };
 
-        // Read from the top down, so that a batch that ends early still adjoins the oldest block.
+        // Read from the highest block down, so that a batch that is cut short still connects to the
+        // oldest block that the chain already has.
         let mut blocks = Vec::new();
         let mut batch_bytes = 0;
         for height in heights.rev().map(Height) {

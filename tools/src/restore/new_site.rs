@@ -87,8 +87,8 @@ impl NewSite<'_> {
         ensure_alone: impl Future<Output = anyhow::Result<()>>,
     ) -> anyhow::Result<SignedRecord> {
         if !self.staging.record().exists() {
-            // Nothing is signed yet, so a failed attempt can be discarded. If the removal fails
-            // too, the next run removes the leftovers.
+            // The restart record is not signed yet, so the files of a failed attempt can be
+            // deleted. If deleting them fails too, the next run removes the leftovers.
             self.stage()
                 .await
                 .inspect_err(|_| drop(self.staging.remove()))?;
@@ -97,7 +97,8 @@ impl NewSite<'_> {
         let signed = read_json(&self.staging.record())?;
         self.check_record(&signed)?;
 
-        // Look for the old chain again, because copying a large state may have taken hours.
+        // Check again that the old chain is not running, because copying a large state may have
+        // taken hours.
         ensure_alone.await?;
         self.activate(&signed)?;
         Ok(signed)
@@ -119,7 +120,7 @@ impl NewSite<'_> {
             let directory = password.open(&data)?;
             directory.take_genesis(self.genesis_file, self.genesis_head)?;
 
-            // The last validator takes the original, which saves one copy.
+            // Move the chain's files to the last validator instead of copying them, to save a copy.
             let is_last = validators.len() + 1 == count;
             if is_last {
                 move_entries(self.chain_directory, &data)?;
@@ -174,7 +175,9 @@ impl NewSite<'_> {
             &spec.authorities.offline_keys,
         ) {
             (Err(ChainRestartFault::NotApproved), Some(offline)) => {
-                // The holders of the offline keys need the genesis after this command has ended.
+                // The holders of the offline keys need the genesis file to approve the restart
+                // after this command has exited, so copy it to the staging directory, which is
+                // kept.
                 let genesis = staging.path().join(GENESIS);
                 copy_text(self.genesis_file, &genesis)?;
                 bail!(UnapprovedRestart {

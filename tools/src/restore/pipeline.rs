@@ -117,7 +117,8 @@ impl PlannedRestore<'_> {
     /// Returns the flags, or the Helm values, with which the operator consents to the plan.
     fn consent_flags(&self) -> Vec<&'static str> {
         match self.target {
-            // With --json the caller is a script, which asks for the consents in its own terms.
+            // With --json the caller is a script, not the Helm chart. The script tells the operator
+            // how to confirm, so the Helm values are not listed.
             RestoreTarget::Claims(_) if self.args.output.json => Vec::new(),
             RestoreTarget::Claims(_) => claims::HELM_CONSENTS.to_vec(),
             _ => self
@@ -175,8 +176,8 @@ impl PlannedRestore<'_> {
         let (site_nodes, outside_nodes): (Vec<_>, Vec<_>) =
             nodes.partition(|node| is_key_of_site(node.public_key));
 
-        // A node of the site may have taken over another node's address. An answer from that
-        // address does not show that the other node still runs.
+        // Leave out addresses that a local node has too. The local node may have inherited a lost
+        // node's address, so an answer from there would not show that the lost node still runs.
         let addresses: BTreeSet<String> = outside_nodes
             .iter()
             .map(|node| node.rpc_url.clone())
@@ -265,8 +266,9 @@ impl PlannedRestore<'_> {
             return restart::check(self).await;
         }
 
-        // A dry run checks less. The playbooks make it while the surviving nodes still run, and
-        // without a backup they supply the key file and the appointment only afterwards.
+        // A dry run skips most checks, which would fail under Ansible: the playbooks do the dry run
+        // while the surviving nodes are still up, and if there is no backup they supply the
+        // authority key file and its appointment only afterwards.
         restart::check_has_no_owners(&self.plan.last_kept_block)?;
         if self.args.authority_key.is_none()
             && probe_authority_command(&self.startup).await?.is_some()
@@ -316,10 +318,12 @@ impl PlannedRestore<'_> {
             return claims.fill(staging);
         }
 
-        // From here on, a repeated command finishes the move instead of staging again.
+        // Once the staged data is marked as ready, rerunning an interrupted command finishes moving
+        // that data into place instead of building it again.
         staging.mark_ready()?;
 
-        // A restart moves the home's old nodes to `superseded/`, so their blocks are read there.
+        // A restart moves the old nodes' directories to `superseded/`. Update the paths from which
+        // their old blocks will be read.
         if let Some(home) = self.site.home().filter(|_| self.is_restart()) {
             deferred.follow_move(&home.join("nodes"), || {
                 Ok(staging.superseded()?.join("nodes"))
@@ -344,8 +348,9 @@ fn saved_settings(
     });
     let mut backup_settings = backup.and_then(Backup::settings).cloned();
 
-    // A chain that is restored from a single backup must not write to its former archive. Its new
-    // timeline would hide the archive's later blocks, or in a restore drill the real chain.
+    // A chain that is restored from a one-off backup must not write to its former continuous
+    // archive. A restore picks an archive's latest timeline by default, so the new timeline would
+    // hide the archive's later blocks or, after a restore drill, the production chain.
     if backup.is_some_and(|backup| !backup.is_archive())
         && let Some(url) = backup_settings
             .as_mut()
@@ -375,8 +380,8 @@ pub(super) async fn run(
     let staging = Staging::of(&args.site)?;
     let site = target.open(args, &startup, &staging, &settings.sources)?;
 
-    // If an earlier run was interrupted while publishing, the site is half replaced. Finish that
-    // first, because a survey would see a mix of old and new data.
+    // If an earlier run was interrupted while moving its staged data into place, finish that move
+    // first. Otherwise the inspection of the disks below would see a mix of old and new data.
     if staging.is_ready() {
         ensure!(
             !target.leaves_site_unchanged(args),
@@ -386,8 +391,8 @@ pub(super) async fn run(
         let was_restart = staging.restart()?.is_some();
         site.publish(&staging, &startup, &settings.sources)?;
 
-        // With any other target the command continues: its plan then recognises the finished
-        // restart, and only delivers the history.
+        // Only `up --from-snapshot` returns here. The other commands go on to make a plan, which
+        // recognises that the restart is done, so that only the old blocks are left to restore.
         if was_restart && matches!(target, RestoreTarget::EmptyHome(_)) {
             output::note(
                 "If `axolotl status` then reports missing history, run `axolotl restore` with this backup.",
@@ -442,8 +447,9 @@ pub(super) async fn run(
         anyhow::Ok((target.startup(args, &merged, environment)?, merged))
     };
 
-    // Survey. Reading the disks may take a password from the saved settings. The site must not
-    // change before the consent, so for now those settings go to the temporary directory.
+    // Find out which disks, backups and registry databases survive. Reading the disks may need a
+    // password from the saved settings. Nothing may change before the operator has confirmed the
+    // plan, so for now those settings are written to the temporary directory.
     let (startup, provisional_settings) = restore_settings_into(work_dir.path())?;
     let mut survey = RestoreSurvey::take(
         &site,
@@ -455,7 +461,7 @@ pub(super) async fn run(
     )
     .await?;
 
-    // Plan.
+    // Choose the procedure and the last block to keep, and find the sources of the older blocks.
     let plan = planning::make(&mut survey, args)?;
     let history_sources = HistorySources::of(&survey, &plan);
     let mut restore = PlannedRestore {
@@ -488,7 +494,8 @@ pub(super) async fn run(
         return Ok(report.into());
     }
 
-    // Check. A registry that runs and is not replaced keeps its settings, so none are needed then.
+    // Run every check that changes nothing. The chain's settings must be known, unless the registry
+    // is running and is not being replaced: such a registry keeps the settings that it has.
     let needs_staging = restore.is_restart() || restore.restores_registry();
     let needs_settings = needs_staging || !is_registry_running;
     ensure!(
@@ -511,7 +518,7 @@ pub(super) async fn run(
         args.site.remember(&settings.sources)?;
     }
 
-    // Stage and publish.
+    // Build the new data in the staging directory, and then move it into place.
     let mut deferred = history::DeferredHistory::of_survivors(&restore);
     if needs_staging {
         deferred = restore
@@ -521,7 +528,8 @@ pub(super) async fn run(
         restore.publish(&staging, &mut deferred, settings)?;
     }
 
-    // Only a command that starts the chain stays to deliver its history.
+    // The nodes can be sent the older blocks only while they run, so open the sources of those
+    // blocks only if this command goes on to start the chain.
     let history = target.starts_chain().then(|| deferred.open(&restore));
     Ok(PreparedRestore {
         report: Some(report),

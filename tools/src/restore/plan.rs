@@ -105,7 +105,8 @@ pub(super) fn detect_flaws(
     let all_validators_survive = survivors(disks, best).len() == best.validators.len();
 
     for disk in disks {
-        // A running node shows no log. It has already checked its log against its peers' evidence.
+        // The consensus log of a running node is not available here. Such a node has already
+        // checked its log against the votes that its peers have seen.
         let Some(log) = &disk.state.log else { continue };
 
         let log_end = OwnVoteLogRange {
@@ -116,7 +117,9 @@ pub(super) fn detect_flaws(
             signed.vote.validator == disk.state.identity.public_key && log_end.lacks(signed)
         });
         let lost_irreplaceable_block = log.reached > best.height.max(disk.position().height);
-        // A node whose log has lost its tail votes again only after every validator has answered.
+        // A node whose consensus log has lost its tail asks every validator for the votes that it
+        // may have forgotten. It does not vote until all have answered, which a lost one never
+        // will.
         let awaits_lost_validator = log.is_short && !all_validators_survive;
 
         if lacks_own_vote {
@@ -195,8 +198,9 @@ pub(super) fn choose(
         return RestoreProcedure::Restart;
     };
 
-    // A node on an old copy may not notice that its disk was rolled back. If it formed a quorum
-    // with other validators that are behind, they would decide a height that is already final.
+    // A validator may not notice that its disk was rolled back, for example to a VM snapshot. If it
+    // formed a quorum with other validators that are behind, they would commit a second block at a
+    // height that is already final.
     let has_voting_old_copy = disks.iter().any(|disk| {
         disk.is_in_site && disk.state.has_votes && disk.flaw == Some(DiskFlaw::OldCopy)
     });
@@ -207,9 +211,10 @@ pub(super) fn choose(
         return RestoreProcedure::Restart;
     }
 
-    // Survivors that all lack a final block may be undetected old copies, and would sign another
-    // block at its height. The exception is a chain that still runs: it may merely have advanced
-    // between the inspection of the survivors and that of another running node.
+    // If all surviving validators lack a final block, their disks may have been rolled back
+    // undetected, and they would sign another block at its height. The exception is a chain that
+    // still runs: it may merely have advanced between the inspection of those validators and that
+    // of another running node.
     let running_survivors = survivors
         .iter()
         .filter(|disk| disk.state.is_running)
@@ -235,8 +240,9 @@ pub(super) fn choose(
             RestoreProcedure::ForcedRecovery
         }
     } else if survivors_head >= best.height && !has_enough_for_recovery {
-        // No readable copy is higher than the survivors, so a restart would keep no more blocks.
-        // A forced recovery also keeps a block that survives only as a lock; a restart drops it.
+        // No readable disk or backup is ahead of the surviving validators, so a restart would keep
+        // no more blocks. A forced recovery also keeps a block that a validator has locked on but
+        // not committed, whereas a restart drops that block.
         RestoreProcedure::ForcedRecovery
     } else {
         RestoreProcedure::Restart

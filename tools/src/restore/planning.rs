@@ -99,7 +99,8 @@ pub(super) fn make(survey: &mut RestoreSurvey, args: &RestoreArgs) -> anyhow::Re
         only_writes_files: args.unpack.is_some(),
     };
 
-    // Only --timeline changes the candidates, because it may name a disowned timeline.
+    // A timeline that was given up with `backup disown` is a candidate only if --timeline names it.
+    // So collect the candidates both without and with that flag.
     let default_candidates = CandidateTimelines::of(survey, None);
     let candidates_with_named = flags
         .timeline
@@ -108,8 +109,9 @@ pub(super) fn make(survey: &mut RestoreSurvey, args: &RestoreArgs) -> anyhow::Re
         .as_ref()
         .unwrap_or(&default_candidates);
 
-    // A repeated command must not restart the chain again. It is planned as if it had no flags,
-    // and so continues the timeline that its first run has started.
+    // If the operator reruns a command that has already restarted the chain, a second restart would
+    // discard the blocks made since. So plan the rerun as if it had no flags, which continues the
+    // timeline that the first run created.
     if let Some(restart) = repeated_restart(survey, flags, candidates, default_candidates.latest())?
     {
         let mut plan = if flags.needs_new_validators {
@@ -158,9 +160,10 @@ fn requested_base(
         Err(error) => error,
     };
 
-    // The command may be a repetition, and every copy of the named timeline may have been deleted
-    // since its first run. The site's own timelines still identify the base, if the flags give its
-    // height or name the timeline from which the site was restarted.
+    // No readable copy of the requested timeline was found. The operator may be rerunning a
+    // finished restore after deleting all those copies. The local disk's list of timelines still
+    // identifies the block to restart from, if the flags give its height or name the timeline from
+    // which the earlier restart branched off.
     let Some(site_copy) = site_copy else {
         return Err(error);
     };
@@ -209,8 +212,8 @@ fn repeated_restart(
         return Ok(restart_from_base(latest));
     }
 
-    // The site is not on the latest timeline, so this command would restart the chain. Refuse that
-    // if an earlier restart from the same base has produced blocks.
+    // The local nodes are not on the latest timeline, so this command would restart the chain.
+    // Refuse if an earlier restart from the same block has produced blocks, which would be lost.
     for copy in [latest].into_iter().chain(site_copy) {
         if let Some(restart) = restart_from_base(copy)
             && copy.height > restart.restarted_from_height
@@ -426,7 +429,7 @@ fn plan_new_restore(
         return Ok(RestorePlan::new(procedure, chosen.best_readable_head));
     }
 
-    // A restart also needs a base and a new epoch.
+    // A restart also needs the block from which the new validators continue, and a new epoch.
     let base_height = flags.height.unwrap_or(chosen.last_final_height);
     ensure!(
         base_height <= chosen.last_final_height,
@@ -436,8 +439,9 @@ fn plan_new_restore(
     let mut plan = restart_from(survey, &chosen.best_readable_head, base_height)?;
     check_not_restarted(survey, &plan.last_kept_block, flags)?;
 
-    // A restart must not undo a change of governance, so its base is compared with the latest
-    // copy. The archive to which the new site will write may have a later one than the backup.
+    // A restart must not undo a change of the authority key or of the chain's owners, so the block
+    // that it starts from is compared with the newest known block. That block may be in the archive
+    // to which the restored chain will write, rather than in the backup being restored.
     let destination_branches = survey.destination_archive.iter().flat_map(Backup::branches);
     let destination_copies: Vec<ChainEndSummary> = destination_branches
         .filter(|branch| !branch.is_disowned)
@@ -468,9 +472,10 @@ fn choose_procedure(
     let certificate = survey.highest_certificate(best).cloned();
     plan::detect_flaws(&mut survey.disks, best, certificate.as_ref());
 
-    // The survivors must have every block that is known to be final. The exception is the block of
-    // the registry's certificate, which intact validators may hold only as a lock. They cannot do
-    // so if the certificate is from a later epoch than any copy has reached.
+    // The surviving validators must have every block that is known to be final. The exception is
+    // the block of the registry's highest commit certificate: intact validators may have locked on
+    // that block without committing it yet. That exception does not apply if the certificate is
+    // from a later epoch than any disk or backup has reached.
     let required_by_certificate = match certificate.as_ref().map(Frontier::from) {
         Some(proven) if proven.compare(&best.frontier()) == FrontierGap::Epoch => proven.height,
         Some(proven) => Height(proven.height.0.saturating_sub(1)),
@@ -478,8 +483,8 @@ fn choose_procedure(
     };
     let final_height = required_by_certificate.max(chosen.last_final_height);
 
-    // A registry whose store predates an earlier restore does not know the current validators, and
-    // would never start a recovery.
+    // A registry whose database dates from before an earlier restore does not know the current
+    // validators, and would never start a recovery.
     let has_outdated_registry = survey
         .own_store()
         .is_some_and(|stored| !knows_timeline(stored, best.timelines.current().epoch));
@@ -493,8 +498,9 @@ fn choose_procedure(
         RestoreProcedure::Restart
     } else {
         match plan::choose(&survey.disks, best, final_height, survey.has_own_registry()) {
-            // A registry that allows for Byzantine survivors may need more of them than were
-            // counted here. Permitting force is harmless: it is not used if there are enough.
+            // With `RECOVERY_TRUST=byzantine`, the registry may need more surviving validators than
+            // `plan::choose` assumes. Planning a forced recovery is harmless: the registry uses
+            // force only if too few validators survive.
             RestoreProcedure::Recovery if survey.assumes_byzantine_survivors => {
                 RestoreProcedure::ForcedRecovery
             }
@@ -502,7 +508,8 @@ fn choose_procedure(
         }
     };
 
-    // Blocks that the nodes could still repair are given up only if the operator chose a block.
+    // Refuse to give up blocks that the nodes could still recover by repairing each other, unless
+    // the operator chose the last block with --height or --timeline.
     let may_lose_blocks_unasked =
         procedure.may_lose_blocks() && !flags.chooses_block() && !flags.only_writes_files;
     if may_lose_blocks_unasked && let Some(disk) = plan::find_repairable_disk(&survey.disks, best) {
@@ -568,8 +575,9 @@ fn restart_from(
         .iter()
         .filter(|disk| disk.position().height == target)
         .min_by_key(|disk| {
-            // A disk of another restart from this block has the same state but other epoch records,
-            // so it is the last choice. Then prefer the latest epoch, and then the longest history.
+            // A disk from an earlier restart at this same block has the same state but different
+            // epoch records, so it is the last choice. Among the others, prefer the latest epoch,
+            // and then the longest history.
             let is_of_other_restart =
                 !timelines.includes_state_of(&disk.position().timelines, target);
             (
@@ -583,8 +591,8 @@ fn restart_from(
         return Ok(restart_plan(disk.position().clone(), state));
     }
 
-    // Otherwise the backup must reach the target. If it does not, the error names the nearest lower
-    // block from which a restart is possible.
+    // No disk ends at the target block, so the backup must supply that block. If it cannot, the
+    // error names the nearest lower block from which a restart is possible.
     let disk_heights = disks_on_chain.iter().map(|disk| disk.position().height);
     let nearest_disk = disk_heights.filter(|height| *height < target).max();
     let backup = survey

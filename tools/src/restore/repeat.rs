@@ -33,7 +33,9 @@ impl EarlierChainRestart {
             records.any(|signed| signed.record.kind == RecordKind::Forced)
         };
 
-        // Only a recovery adopts a block. One that adopts none is recognised by its record.
+        // Find the newest timeline that a restart created, skipping those of forced recoveries.
+        // Only a recovery sets `adopted_block_hash`. A recovery that left it unset is recognised by
+        // the kind of its epoch record.
         let mut timelines = copy.timelines.0.iter();
         let timeline = timelines.rfind(|timeline| {
             timeline.adopted_block_hash.is_none() && !is_forced_recovery(&timeline.epoch)
@@ -96,7 +98,8 @@ impl RequestedRestartBlock {
     pub(super) fn is_base_of(&self, restart: EarlierChainRestart, copy: &ChainEndSummary) -> bool {
         let is_same_height = match self.height {
             Some(height) => height == restart.restarted_from_height,
-            // The first command may have had a disk with later blocks, which is gone by now.
+            // Without `--height`, a lower block matches too: the run that made the restart may have
+            // used a disk with later blocks, which is gone by now.
             None => self.last_surviving_height <= restart.restarted_from_height,
         };
         is_same_height

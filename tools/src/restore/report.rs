@@ -205,8 +205,8 @@ impl RestoreReport {
     ) -> anyhow::Error {
         self.restart_awaiting_approval = error.downcast_ref().cloned();
         if is_json && self.restart_awaiting_approval.is_some() {
-            // Ignore a failure to print. A closed pipe gives exit code 0, so returning that error
-            // would make the failed restore look successful.
+            // Ignore a failure to print. This program exits with code 0 on a broken pipe, so
+            // returning that error would make the failed restore look successful.
             let _ = output::print_json(&*self);
         }
         error

@@ -65,7 +65,8 @@ pub(super) async fn check(restore: &PlannedRestore<'_>) -> anyhow::Result<()> {
     // Fail now if no valid authority key can be found.
     find_signer(restore).await?;
 
-    // Only a registry's store has the addresses of the old nodes.
+    // The old nodes are probed to check that they are off. If no registry database survives, their
+    // addresses are unknown unless the operator passes `--old-node`.
     if survey.registry_stores.is_empty() {
         old_site::warn_if_unnamed(&restore.args.old_node);
     }
@@ -136,7 +137,8 @@ fn appointment_of(
         return Ok(newest);
     }
 
-    // The appointment beside the key is the last choice, because it may still lack approvals.
+    // An appointment file next to the `--authority-key` file is the last choice, because it may not
+    // have all the approvals of the offline keys yet.
     let beside_key = read_from(restore.args.authority_key.as_deref().and_then(Path::parent))?;
     Ok(beside_key.map(|boxed| *boxed).filter(is_current))
 }
@@ -181,7 +183,8 @@ pub(super) async fn stage(
     let sources = ReadableHistorySources::of_restart(restore, inputs.state_source_dir.as_deref())?;
     let deferred = DeferredHistory::of_restart(restore, &sources);
 
-    // If an earlier run has signed the record, the staged validators have the chain already.
+    // If an interrupted run has already signed the restart record, it has also copied the chain to
+    // the new validators, so the chain need not be assembled again.
     let chain = restore.work_dir.join("chain");
     if !staging.record().exists() {
         let above_deferred = deferred.blocks_to_deliver_later.last().map(Height::next);
@@ -204,7 +207,8 @@ pub(super) async fn stage(
     };
     let signed = site.build(restore.ensure_chain_runs_nowhere_else()).await?;
 
-    // Keep the old registry's admin token, and the decisions in its store.
+    // Carry the old registry's admin token over to the new registry, and also what operators have
+    // set in its database: issued tokens, barred keys and node counts.
     if let Some(old_registry) = &restore.survey.registry_dir {
         let token = old_registry.join(ADMIN_TOKEN_FILE);
         if token.exists() {
@@ -212,8 +216,8 @@ pub(super) async fn stage(
         }
     }
     if let Some(old_store) = restore.survey.store_to_keep(end) {
-        // Keep the requested number of validators only if the chain had reached it. Otherwise a
-        // setting may have overridden that request since.
+        // Keep the validator count that an operator once requested only if the chain really had
+        // that many validators. If it did not, a setting may have overridden the request.
         let was_target_reached = old_store
             .validator_target
             .is_some_and(|scaled| scaled.requested_validators == end.validators.len());
@@ -243,8 +247,9 @@ fn accepted_loss(restore: &PlannedRestore<'_>) -> BlockRanges {
     let still_lost =
         blocks_below(restore.history_sources.oldest_block()).intersection(&accepted_before);
 
-    // A surviving site may have been missing blocks whose loss no operator has accepted. Its
-    // restart accepts no further loss, so that those blocks are still reported.
+    // If the registry and a node's disk survive here, the chain may have been missing old blocks
+    // already, without any operator accepting that. Mark no further blocks as accepted losses, so
+    // that the new registry still reports them as missing.
     let site_survives =
         survey.own_store().is_some() && survey.disks.iter().any(|disk| disk.is_in_site);
     if site_survives {
@@ -292,8 +297,9 @@ pub(super) fn unpack(restore: &PlannedRestore<'_>, directory: &Path) -> anyhow::
     }
     fs::rename(&files, directory).at("rename to", directory)?;
 
-    // The old chain may still run, since these files also serve to restore only a registry. Suggest
-    // its nodes' addresses, so that `snapshot restart sign` can check that they are off.
+    // The old chain may still run, since an operator may unpack these files just to restore a
+    // registry. So put the old nodes' addresses into the suggested flags, with which `snapshot
+    // restart sign` checks that those nodes are off.
     let addresses = restore.outside_rpc_addresses();
     let old_nodes = addresses
         .iter()

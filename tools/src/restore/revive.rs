@@ -54,7 +54,8 @@ pub(super) async fn check_registry(restore: &PlannedRestore<'_>) -> anyhow::Resu
 
     let has_offline_keys = backup.spec.authorities.offline_keys.is_some();
     if has_offline_keys && let Some(key) = saved.store.authority {
-        // The new appointment must outrank those that the chain and the backup know.
+        // The offline keys must appoint the registry's key anew, with a higher generation than that
+        // of any appointment in the chain or the backup.
         let saved_generation = saved
             .appointment
             .as_ref()
@@ -209,8 +210,8 @@ impl RecoveryDecision {
         };
 
         let is_ready = if self.accepts_block_loss {
-            // Wait for every survivor. A recovery without the one that has the highest block would
-            // lose more blocks than the plan says.
+            // Wait until every surviving validator has reported to the registry. A recovery without
+            // the one that has the highest block would lose more blocks than the plan says.
             recovery.is_some_and(|recovery| {
                 recovery.phase == RecoveryPhase::Waiting
                     && recovery.survivor_count >= self.survivors.len()

@@ -100,8 +100,9 @@ pub(super) fn apply(
     let file = directory.join(FILE);
     let is_trial = file != site_file;
 
-    // Paths must be absolute, because the settings file is in another directory. As for `up`, a
-    // relative file is looked for in the home, and then in the caller's working directory.
+    // Make paths absolute, because the new settings file is in another directory. As in `up`, a
+    // relative file is looked for in the chain's home directory, and then in the caller's working
+    // directory.
     let resolve_path = |setting: &SavedSetting, text: &str| {
         if !sources.is_path(&setting.name, text) || setting.name == "AUTHORITY_COMMAND" {
             return text.to_owned();
@@ -124,8 +125,8 @@ pub(super) fn apply(
     for setting in applicable_settings(saved, site, sources, is_trial)? {
         let new_url = backup_url.filter(|_| setting.name == "BACKUP_URL");
 
-        // A `BACKUP_URL` in the site's restored settings was the source of an earlier restore. It
-        // does not count as the user's choice for this one.
+        // A `BACKUP_URL` in the settings file that an earlier restore wrote names the archive that
+        // was restored then. The user did not set it, so it must not override the new URL.
         let is_outdated = |value: &Value| {
             new_url.is_some()
                 && matches!(&value.source, Source::File { path, .. } if *path == site_file)
@@ -134,7 +135,8 @@ pub(super) fn apply(
         if let Some(value) = from_user {
             let text = resolve_path(setting, &value.text);
             if !setting.is_file || is_lasting_file(Path::new(&text)) {
-                // Write the user's value down too: a later start may lack the flag or variable.
+                // Save the user's value in the settings file too, because the chain may later be
+                // started without the flag or environment variable that gave it.
                 draft.set(setting, text);
                 continue;
             }
@@ -247,8 +249,8 @@ pub(super) fn omitted_settings(saved: &SavedSettings, sources: &Sources) -> Vec<
 
 /// Returns whether `value` is the default of a setting.
 fn is_default(setting: &SavedSetting, value: &str, sources: &Sources) -> bool {
-    // Look at the launcher's defaults too: the registry reads the gateway's port, but only the
-    // launcher declares a default for it.
+    // Look at the defaults of `axolotl up` (the launcher) too: the registry reads the gateway's
+    // port, but only the launcher declares a default for it.
     let roles = [setting.role, Role::Launcher].into_iter();
     let mut declared = roles.flat_map(|role| sources.catalogue.of(role));
     declared.any(|(name, default)| name == setting.name && default == Some(value.trim()))
@@ -275,8 +277,8 @@ fn applicable_settings<'a>(
         let role = setting.role;
         let name = setting.name.as_str();
         let is_skipped = match name {
-            // A site remembers its ports and spares by itself, and a value in the settings file
-            // would override what it remembers.
+            // An existing site records its ports and its number of spare nodes outside the settings
+            // file. Restoring the saved values into that file would override the recorded ones.
             "GATEWAY_PORT" | "REGISTRY_PORT" => {
                 remembers_ports || is_default(setting, &setting.value, sources)
             }
@@ -323,8 +325,9 @@ fn applicable_settings<'a>(
 fn user_value(saved: &SavedSettings, setting: &SavedSetting, sources: &Sources) -> Option<Value> {
     let value = plan::given(sources, setting.role).remove(&setting.name)?;
     let overrides_saved = match value.source {
-        // A value that follows from another setting counts only if the two were equal in the backup
-        // too. For example, the nodes' token must not replace a separate token of the gateway.
+        // This value was inherited from the setting `origin`. It replaces the saved value only if
+        // the two settings were equal in the backup too. For example, a new token for the nodes
+        // must not replace a gateway token that had been set separately.
         Source::Implied(origin) => saved
             .all()
             .iter()

@@ -86,8 +86,8 @@ impl HistorySources {
             last_height: plan.last_kept_block.height,
         };
 
-        // The disk with the restart's state comes first. Backups come before the other disks,
-        // because a disk may have forked unnoticed.
+        // Add the sources in order of trust, starting with the disk that supplies the state for a
+        // restart. Backups come before the other disks, because a disk may have forked unnoticed.
         let state_disk = plan.state_disk();
         if let Some(disk) = state_disk {
             history.add_disk(disk);
@@ -195,7 +195,8 @@ impl HistorySources {
             None => genesis_of(&survey.genesis_file(path.parent())?)?.1,
         };
 
-        // Manifests of version 0.6 list no timelines. With such a manifest, or with none, the
+        // Manifests written by version 0.6 do not list the timelines, which show what blocks the
+        // snapshot shares with the restored chain. With such a manifest, or with none, the
         // timelines must be read from the snapshot's state.
         let blocks = match manifest.and_then(|manifest| manifest.blocks_on(&self.timelines)) {
             Some(blocks) => blocks,

@@ -69,8 +69,9 @@ async fn read_site_store(
         );
     };
 
-    // A running registry is read through its backup, and every such copy is marked as restored.
-    // Remove the mark unless the registry really is a restored one that awaits its takeover.
+    // The database of a running registry is read through its `/backup` endpoint, and loading a
+    // backup always marks the database as restored. Clear that mark, unless the registry really was
+    // restored and is still waiting to take control of the nodes.
     let mut stored = load_copy(&client.read("/backup").await?, &work_dir.join("own-store"))?;
     if !needs_take_over(&client.status().await?) {
         stored.ballot_state.provenance = Default::default();
@@ -80,7 +81,7 @@ async fn read_site_store(
 
 /// Inspects a data directory that the site will not start.
 async fn inspect_outside_disk(path: &Path, startup: &Startup) -> anyhow::Result<SurvivingDisk> {
-    // The path may name a node's directory in a home, which has its data one level down.
+    // The operator may have named `HOME/nodes/NODE`, whose data is in the subdirectory `data`.
     let nested = path.join("data");
     let path = if nested.is_dir() {
         nested
@@ -103,7 +104,8 @@ fn superseded_directories(site_directory: &Path) -> Vec<PathBuf> {
         listed.map(|entry| entry.path())
     };
 
-    // Each restore has a subdirectory, laid out like a home or with one entry per Docker volume.
+    // Each earlier restore has moved the data that it replaced into a subdirectory. That has either
+    // `nodes/NODE/data` (local processes) or one entry per Docker volume.
     let mut data_dirs = Vec::new();
     for restore_dir in entries(site_directory.join(SUPERSEDED)) {
         let home_layout = entries(restore_dir.join("nodes")).map(|node| node.join("data"));
@@ -134,7 +136,8 @@ impl RestoreSurvey {
             ..Self::default()
         };
 
-        // The site's store is added before the backup's, because `own_store` returns the first.
+        // Add the local registry's database before the one from the backup, because `own_store`
+        // returns the first entry.
         if let Some(directory) = registry_dir {
             let stored = read_site_store(&directory, startup, sources, work_dir).await?;
             if stored.genesis.is_some() {
@@ -152,8 +155,8 @@ impl RestoreSurvey {
             survey.backup = Some(backup);
         }
 
-        // An unreadable disk of the site is only recorded, since the plan may not need it. An
-        // unreadable disk that the operator has named is an error.
+        // If a local node's disk is unreadable, only record that, since the plan may not need the
+        // disk. An unreadable disk that the operator has named with `--disk` is an error.
         for (name, state) in site.disks(startup).await? {
             match state {
                 Ok(state) => survey.disks.push(SurvivingDisk {
@@ -217,7 +220,8 @@ impl RestoreSurvey {
                 continue;
             }
             match inspect_outside_disk(&path, startup).await {
-                // The home may have held another chain before.
+                // Skip a disk with another genesis: the same home directory may have been used for
+                // a different chain before.
                 Ok(disk)
                     if genesis.is_some_and(|genesis| genesis != disk.position().genesis_hash) => {}
                 Ok(disk) => self.superseded_disks.push(disk),
@@ -324,7 +328,8 @@ impl RestoreSurvey {
 
     /// Returns the store whose tokens, barred keys and node counts a restart from `end` keeps.
     pub(super) fn store_to_keep(&self, end: &ChainEndSummary) -> Option<&StoreContents> {
-        // The site's store may predate an earlier restore. The backup's store is then newer.
+        // Prefer a database that knows the timeline being restored. The local registry's may date
+        // from before the restore that started this timeline, and the backup's is then newer.
         let timeline = end.timelines.current().epoch;
         let mut stores = self.registry_stores.iter();
         let current = stores.find(|stored| knows_timeline(stored, timeline));
@@ -352,9 +357,10 @@ impl RestoreSurvey {
             return Ok(());
         };
 
-        // A disk that is longer than the archive has a head that cannot be compared with it. But a
-        // node that has seen the archive's certificate has recorded the conflict. One such record
-        // marks all longer disks as forked.
+        // If a disk's head is above the archive's last block, the archive has no block to compare
+        // that head with. But a node that has seen a commit certificate from the archive's branch
+        // has logged the conflict. If one such disk has logged a conflict, treat all disks that are
+        // ahead of the archive as forked.
         let is_longer = |disk: &SurvivingDisk| {
             let position = disk.position();
             archived_end.is_some_and(|end| {
@@ -393,7 +399,8 @@ impl RestoreSurvey {
             self.forked_disks.push(disk);
         }
 
-        // An earlier restore has already given up the forked disks among the superseded ones.
+        // Drop forked disks that an earlier restore has replaced or read. That restore has already
+        // abandoned their branch, so the operator need not confirm it again.
         for disk in std::mem::take(&mut self.superseded_disks) {
             if !is_forked(&disk)? {
                 self.superseded_disks.push(disk);

@@ -30,7 +30,7 @@ pub(super) enum RestoreTarget {
     /// `restore`: a home or Docker's volumes, with whatever survives there. The saved settings are
     /// restored, and the command starts the chain.
     Site,
-    /// `restore --no-start`: like `LockedSite`, but always a restart, and nothing is started. The
+    /// `restore --no-start`: like `Site`, but always a restart, and nothing is started. The
     /// operator moves the new data directories to other machines.
     StoppedSite,
     /// `up --from-snapshot`: an empty home, which is started with the caller's settings alone.
@@ -97,7 +97,8 @@ impl RestoreTarget {
 
         let site = LockedSite::open(startup, sources, self.leaves_site_unchanged(args))?;
 
-        // An interrupted restore may already have moved part of its staged data into the home.
+        // Skip the emptiness check if staged data is marked as ready: an interrupted restore may
+        // already have moved part of that data into the home directory.
         if let Some(home) = site.home()
             && matches!(self, Self::EmptyHome(_))
             && !staging.is_ready()
@@ -125,8 +126,8 @@ impl RestoreTarget {
         } else if let Self::UnpackDirectory(directory) = self {
             parent_of(directory)?
         } else {
-            // In a site the directory has a fixed name. The site is locked, so an existing
-            // directory can only be left over from a run that was killed.
+            // Here the temporary directory has a fixed name. This command holds the site's lock, so
+            // an existing directory of that name can only be left over from a killed run.
             let _ = fs::remove_dir_all(args.site.directory()?.join(WORK));
             builder.rand_bytes(0);
             args.site.directory()?

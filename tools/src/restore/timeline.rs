@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_matches_all_timelines_with_it_and_a_full_name_only_one() {
+    fn a_bare_number_selects_every_timeline_of_that_epoch_and_a_full_id_selects_only_one() {
         let name = |text: &str| text.parse::<TimelineSelector>().unwrap();
         let (first, second) = (id(64, 0xab), id(64, 0xcd));
 

@@ -6,7 +6,7 @@ fn put(file: &Path) {
 }
 
 #[test]
-fn publishing_requires_empty_claims_and_leaves_no_work_files() {
+fn restored_data_is_moved_only_into_empty_volumes_and_no_temporary_files_remain() {
     let mounts = tempfile::tempdir().unwrap();
     let claims = MountedVolumeClaims::under(mounts.path());
     let [node, registry] =
@@ -32,7 +32,7 @@ fn publishing_requires_empty_claims_and_leaves_no_work_files() {
 }
 
 #[test]
-fn an_interrupted_move_returns_the_validator_to_staging() {
+fn rolling_back_an_interrupted_restore_moves_the_validator_files_back_to_staging() {
     let mounts = tempfile::tempdir().unwrap();
     let claims = MountedVolumeClaims::under(mounts.path());
     let staged = claims.node_volume_dir.join(WORK).join("data");
@@ -40,7 +40,9 @@ fn an_interrupted_move_returns_the_validator_to_staging() {
     fs::create_dir_all(&claims.registry_volume_dir).unwrap();
     fs::write(claims.node_volume_dir.join("node.key"), "key").unwrap();
     fs::write(claims.registry_volume_dir.join("appointment.json"), "{}").unwrap();
-    // No move has started, so these files are not the restore's.
+
+    // No registry database is staged, so no move was interrupted. `roll_back` must treat these
+    // files as unrelated data and leave them in place.
     claims.roll_back(&staged).unwrap();
     claims.check_empty().unwrap_err();
 

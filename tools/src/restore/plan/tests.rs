@@ -137,6 +137,7 @@ fn disks_of(fates: &[Fate], moves_seat: bool) -> Vec<SurvivingDisk> {
             state,
         }
     };
+
     (1..)
         .zip(fates.iter().copied())
         .filter(|(_, fate)| *fate != Lost)
@@ -150,12 +151,14 @@ fn chosen(disks: &[SurvivingDisk], has_registry: bool) -> RestoreProcedure {
 }
 
 #[test]
-fn the_procedure_depends_on_the_surviving_disks_and_the_registry() {
-    // With the registry, and without.
+fn the_least_lossy_safe_procedure_is_chosen_for_the_disks_and_registry_that_survive() {
+    // Each row has the state of each node's disk, and the expected procedure if the registry
+    // survives and if it is lost.
     let table: &[(&[Fate], [RestoreProcedure; 2])] = &[
         (&[Head, Head, Head, Head], [Start, TakeOver]),
         (&[Old, Behind, Head], [Start, TakeOver]),
-        // They are indistinguishable from copies made a block earlier.
+        // Validators that are one block behind cannot be told from disks that were rolled back by
+        // one block and have forgotten their votes.
         (&[Behind, Behind, Behind], [Restart; 2]),
         (&[Head, Head], [Recovery, ForcedRecovery]),
         (&[Behind, Behind], [Restart; 2]),
@@ -167,7 +170,8 @@ fn the_procedure_depends_on_the_surviving_disks_and_the_registry() {
         (&[Old, Old, Old, Old], [Restart; 2]),
         (&[Lost, Lost, Lost, Lost, Head], [Restart; 2]),
         (&[], [Restart; 2]),
-        // The one that is nearly current may be the one that did not vote.
+        // The validator that is only one block behind may be the one that did not vote for the last
+        // block, and so has no lock on it.
         (&[Behind, Old, Old], [Restart; 2]),
     ];
     for (fates, expected) in table {
@@ -177,7 +181,7 @@ fn the_procedure_depends_on_the_surviving_disks_and_the_registry() {
 }
 
 #[test]
-fn a_validator_on_a_duplicated_disk_counts_once_and_on_the_wrong_volume_not_at_all() {
+fn a_duplicated_validator_disk_counts_once_and_a_disk_with_the_wrong_volume_id_not_at_all() {
     let mut disks = disks_of(&[Head, Head], false);
     disks.push(disks[0].clone());
     assert_eq!(chosen(&disks, true), Recovery);
@@ -187,7 +191,9 @@ fn a_validator_on_a_duplicated_disk_counts_once_and_on_the_wrong_volume_not_at_a
 
 #[test]
 fn lagging_running_validators_are_kept_only_if_a_running_node_has_the_last_block() {
-    // The spare is surveyed after them, and the archive before.
+    // The archive is inspected before the four validators, and the spare node after them. If the
+    // running spare has the last block, the validators may only seem to lag because the chain
+    // advanced during the inspection.
     for (spare, expected) in [(Head, Start), (Lost, Restart)] {
         let mut disks = disks_of(&[Old, Old, Old, Old, spare], false);
         disks
@@ -198,7 +204,7 @@ fn lagging_running_validators_are_kept_only_if_a_running_node_has_the_last_block
 }
 
 #[test]
-fn copies_rank_by_timeline_then_height_then_epoch() {
+fn disks_and_backups_are_ranked_by_timeline_then_height_then_epoch() {
     let copies = [
         abandoned(),
         in_epoch(10),
@@ -209,7 +215,7 @@ fn copies_rank_by_timeline_then_height_then_epoch() {
 }
 
 #[test]
-fn a_restart_from_below_a_governance_change_is_refused() {
+fn restarting_from_a_block_before_a_change_of_owners_or_authority_key_is_refused() {
     let owner = Owner::new("acme".parse().unwrap(), PublicKey([7; 32]));
     let owned = |owner: &Owner, charter: Option<OwnersCharter>| ChainEndSummary {
         ownership: Some(Ownership {
@@ -226,6 +232,7 @@ fn a_restart_from_below_a_governance_change_is_refused() {
         node: member(1).public_key,
         signature: Signature([0; 64]),
     });
+
     for (base, latest) in [
         (&in_epoch(10), base.clone()),
         (&base, owned(&rotated, None)),
@@ -243,12 +250,13 @@ fn a_restart_from_below_a_governance_change_is_refused() {
         assert_eq!(restart_epoch(base, &latest, Epoch(10)), Err(refusal));
         assert_eq!(restart_epoch(&latest, &latest, Epoch(10)), Ok(Epoch(74)));
     }
-    // A replaced validator is no such change.
+
+    // Replacing a validator is not a governance change, so a restart from below it is allowed.
     assert!(restart_epoch(&position(2, true), &position(LAST, true), Epoch(11)).is_ok());
 }
 
 #[test]
-fn a_restart_picks_an_unused_epoch_within_the_step_limit_until_none_is_left() {
+fn a_restart_picks_an_unused_epoch_within_the_maximum_jump_and_fails_if_none_is_left() {
     let base = in_epoch(10);
     let real = |highest: u64| {
         restart_epoch(&base, &base, Epoch(highest))
@@ -267,6 +275,7 @@ fn a_restart_picks_an_unused_epoch_within_the_step_limit_until_none_is_left() {
         !is_right(&|highest| real(highest).map(|_| highest + 512)),
         "jumps too far"
     );
+
     let repeated: Vec<u64> = std::iter::successors(real(10), |epoch| real(*epoch))
         .take(40)
         .collect();
@@ -310,7 +319,8 @@ impl World {
     fn all() -> Vec<Self> {
         let kinds = [Lost, Head, Behind, Old, NoVotes, Elsewhere, Abandoned];
         let mut worlds = Vec::new();
-        // Node 5 has only the first three fates, and nodes 2 and 3 are interchangeable.
+        // To keep the number of cases down, node 5 is only `Lost`, `Head` or `Behind`, and cases
+        // that merely swap the interchangeable nodes 2 and 3 are skipped.
         for number in 0..3 * 7_usize.pow(4) {
             let digits = [0, 1, 2, 3, 4].map(|place| number / 7_usize.pow(place) % 7);
             if digits[1] < digits[2] {
@@ -340,6 +350,7 @@ impl World {
             Mutant::RankedByHeight => copies.max_by_key(|copy| copy.height),
             _ => copies.max_by_key(|copy| rank(copy)),
         };
+
         let mut end = best.unwrap().clone();
         let (height, mut known) = (
             end.height,
@@ -357,6 +368,7 @@ impl World {
                 .for_each(|disk| disk.state.holdings.position.timelines = end.timelines.clone()),
             _ => {}
         }
+
         let has_registry = self.has_registry && mutant != Mutant::RegistryIgnored;
         (
             choose(&disks, &end, known, has_registry),
@@ -372,13 +384,16 @@ impl World {
             .filter_map(Fate::height)
             .chain(self.archive)
             .max()?;
-        // Without a trace of the last block, no plan can know of its record, or recognise an old copy.
+
+        // If no disk or archive shows that the last block existed, the planner cannot know that the
+        // block changed the validator set, or that a disk was rolled back. Do not judge such cases.
         if best < LAST
             && self.archive.is_none()
             && (self.moves_seat || self.fates[1..4].contains(&Old))
         {
             return None;
         }
+
         let mut able = seats(best, self.moves_seat)
             .map(|node| (node, self.fates[usize::from(node) - 1]))
             .to_vec();
@@ -388,7 +403,8 @@ impl World {
             .iter()
             .any(|(node, fate)| *fate == Behind && VOTERS.contains(node));
         let has_last = head == Some(LAST);
-        // So many continue their timeline once they run, whatever the plan is called.
+        // Three validators, or two with the registry, continue the chain on their own once they are
+        // started, whichever procedure the plan names.
         let suffice = able.len() >= 3 || (able.len() == 2 && self.has_registry);
 
         let (procedure, end) = self.plan(mutant);
@@ -399,6 +415,7 @@ impl World {
             ForcedRecovery => (!able.is_empty(), head),
             Restart => (true, Some(end.height.0)),
         };
+
         let violations = [
             (end.timelines.0.is_empty(), Violation::AbandonedTimeline),
             (!is_possible, Violation::TooFewSurvivors),
@@ -419,7 +436,7 @@ impl World {
 }
 
 #[test]
-fn every_combination_of_survivors_gets_a_safe_plan_without_needless_loss() {
+fn every_combination_of_surviving_disks_gets_a_safe_plan_that_loses_no_block_needlessly() {
     for world in World::all() {
         assert_eq!(
             world.violation(Mutant::None),
@@ -431,7 +448,7 @@ fn every_combination_of_survivors_gets_a_safe_plan_without_needless_loss() {
 }
 
 #[test]
-fn the_oracle_catches_each_mutant() {
+fn the_exhaustive_plan_check_detects_each_deliberately_injected_planner_bug() {
     let worlds = World::all();
     for (mutant, violation) in [
         (Mutant::RankedByHeight, Violation::AbandonedTimeline),
@@ -450,7 +467,7 @@ fn the_oracle_catches_each_mutant() {
 }
 
 #[test]
-fn disks_that_lack_their_own_signed_votes_do_not_count_as_survivors() {
+fn a_validator_whose_disk_lacks_a_vote_it_signed_does_not_count_towards_the_quorum() {
     let end = position(LAST, false);
     let certificate = CommitCertificate {
         epoch: end.epoch,
@@ -461,7 +478,9 @@ fn disks_that_lack_their_own_signed_votes_do_not_count_as_survivors() {
             .map(|node| (member(node).public_key, axolotl_common::Signature::MISSING))
             .into(),
     };
-    // The first node signed nothing, so it is merely behind.
+
+    // Node 1 did not sign the last block, so as `Old` it is merely behind. Nodes 2 to 4 did sign
+    // it, so as `Old` they have lost their own votes.
     for (fates, expected) in [
         ([Old, Head, Behind, Behind], Start),
         ([Head, Head, Head, Old], Start),
@@ -481,6 +500,7 @@ fn disks_that_lack_their_own_signed_votes_do_not_count_as_survivors() {
                 seen: certificate.precommits().filter(|_| fate == Head).collect(),
             });
         }
+
         detect_flaws(&mut disks, &end, None);
         assert_eq!(chosen(&disks, true), expected, "{fates:?}");
     }

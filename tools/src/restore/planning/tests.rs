@@ -11,7 +11,7 @@ use crate::{
 };
 
 #[tokio::test]
-async fn a_restart_refuses_heights_below_the_origin_and_expects_no_history_there() {
+async fn blocks_below_a_nonzero_genesis_height_are_neither_restartable_nor_reported_as_missing() {
     let place = Workdir::above(HIGH_ORIGIN, 3);
     let state = disk::inspect(&place.path("node"), &KeyPasswordArgs::default()).await;
     let disk = SurvivingDisk {
@@ -25,6 +25,7 @@ async fn a_restart_refuses_heights_below_the_origin_and_expects_no_history_there
         disks: vec![disk],
         ..RestoreSurvey::default()
     };
+
     let below = Height(HIGH_ORIGIN.height().0 - 1);
     let refusal = restart_from(&mut survey, &best, below).err().unwrap();
     let text = refusal.to_string();

@@ -23,6 +23,7 @@ fn sources(variables: &[(&str, &str)]) -> Sources {
             .add(Input::File)
             .add(Security)
     };
+
     let catalogue = Catalogue::new(&[
         (Role::Registry, &command_of::<ServeArgs>()),
         (
@@ -119,6 +120,7 @@ fn saved_settings_are_restored_for_processes_and_docker_and_used_by_later_starts
             ("STANDARD_CONTRACTS", "true"),
         ]);
         fs::remove_file(token).unwrap();
+
         for url in ["/copy", "s3://another/copy"] {
             for plan in machine.restore(&saved, Some(url), sources(&[])) {
                 assert_eq!(tokens(&plan), ["old", "old"]);
@@ -177,7 +179,7 @@ fn a_user_value_naming_a_missing_file_falls_back_to_the_saved_file() {
 }
 
 #[test]
-fn a_file_that_the_backup_lacks_must_be_supplied() {
+fn restoring_a_setting_whose_file_the_backup_lacks_fails_until_the_user_supplies_the_file() {
     let machine = Machine::new(false);
     let saved = save(&[(TOKEN, "/gone"), ("REGISTRY_PORT", "9090")]);
     assert!(
@@ -190,6 +192,7 @@ fn a_file_that_the_backup_lacks_must_be_supplied() {
         )
         .is_err()
     );
+
     let mut now = sources(&[(TOKEN, machine.file("token", "new").as_str())]);
     apply(
         &saved,
@@ -203,7 +206,7 @@ fn a_file_that_the_backup_lacks_must_be_supplied() {
 }
 
 #[test]
-fn unpacked_settings_are_owner_only_and_work_after_their_directory_is_moved() {
+fn unpacked_settings_files_are_private_and_still_work_after_their_directory_is_moved() {
     let machine = Machine::new(false);
     let odd = "a \"b\" \\ \n\u{7f}é";
     let saved = save(&[
@@ -211,6 +214,7 @@ fn unpacked_settings_are_owner_only_and_work_after_their_directory_is_moved() {
         ("KUBERNETES_IMAGE", odd),
         ("GENESIS_NODES", "7"),
     ]);
+
     let [first, moved] = ["first", "moved"].map(|name| machine.directory.path().join(name));
     write(&saved, &first).unwrap();
     fs::rename(first, &moved).unwrap();
@@ -220,6 +224,7 @@ fn unpacked_settings_are_owner_only_and_work_after_their_directory_is_moved() {
             0
         );
     }
+
     let mut now = sources(&[]);
     now.config = Some(SettingsFile::read(&moved.join(FILE)).unwrap());
     assert_eq!(
@@ -234,7 +239,7 @@ fn unpacked_settings_are_owner_only_and_work_after_their_directory_is_moved() {
 }
 
 #[test]
-fn omitted_security_spare_and_history_settings_are_reported() {
+fn saved_security_spare_node_and_history_settings_are_reported_if_the_new_config_omits_them() {
     let had = [
         (TOKEN, "/gone"),
         ("SPARE_NODES", "2"),

@@ -112,6 +112,7 @@ impl ChainCopy {
             authority_generation: 0,
             ownership: None,
         };
+
         let state = DiskState {
             identity: VolumeIdentity {
                 volume_id: validator.volume_id,
@@ -216,7 +217,8 @@ impl World {
                 ..site.clone()
             }),
             (5, Some(site)) => {
-                // Without any trace of a timeline, no plan could avoid its number.
+                // Lose the site, but keep a copy of it. If nothing of its timeline survived, the
+                // planner could not avoid reusing that timeline's number.
                 self.outside.push(site.clone());
                 self.site = None;
             }
@@ -241,7 +243,8 @@ impl World {
 
         let (plan, history) = match self.plan(command) {
             Ok(planned) => planned,
-            // Without validators there is nothing to finish, and a refusal loses nothing.
+            // If the site's validator is lost, the rerun has no restart to finish. Refusing it is
+            // acceptable, because that loses no block.
             Err(_) if self.site.is_none() => return Ok(()),
             Err(_) => return Err(Violation::Refused),
         };
@@ -277,7 +280,10 @@ impl World {
             |(plan, _)| plan.earlier_restart.is_some(),
         );
         if needs_consent {
-            // Without --height, a command may stand for a base whose disk is gone.
+            // The planner took the command for a rerun of the latest restart. Without --height it
+            // may do so for a block below the one that the restart continued from, whose disk may
+            // be gone. Confirm a second restart only if the wanted block is exactly that starting
+            // block.
             if !wanted.holds(latest, base) || wanted.height() != base {
                 return Ok(());
             }
@@ -341,7 +347,8 @@ impl World {
             first_height: plan.last_kept_block.height.next(),
             adopted_block_hash: None,
         });
-        // The old blocks may not have returned by the next step.
+        // The restarted chain gets its old blocks in the background, and may not have all of them
+        // by the next step. So pick its oldest block at random.
         let oldest = history.oldest_block().0..=base.height();
         let restarted = ChainCopy {
             timelines,
@@ -417,7 +424,7 @@ fn random_restore_sequences_lose_no_block_and_do_not_run_out_of_epochs() {
 }
 
 #[test]
-fn random_restore_sequences_catch_each_mutant() {
+fn random_restore_sequences_detect_each_deliberately_injected_planner_bug() {
     for (mutant, violation) in [
         (Mutant::OneSource, Violation::HistoryLeftOut),
         (Mutant::SupersededIgnored, Violation::HistoryLeftOut),
