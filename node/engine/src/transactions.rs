@@ -81,7 +81,8 @@ const BUSY_RELAY_DELAY: Duration = Duration::from_millis(400);
 /// A batch older than this is not relayed, because the network forgets a message after 1.5 s.
 const MAX_RELAY_AGE: Duration = Duration::from_secs(1);
 const _: () = assert!(RELAY_DELAY.as_millis() < BUSY_RELAY_DELAY.as_millis());
-// A batch that arrives during the delay of earlier batches waits for up to two delays.
+// The relay task sleeps once per group of batches, so a batch that arrives during a sleep waits for
+// up to two delays. That batch must still be young enough to be relayed.
 const _: () = assert!(2 * BUSY_RELAY_DELAY.as_millis() < MAX_RELAY_AGE.as_millis());
 
 /// Interval at which the pool is searched for transactions that blocks have skipped.
@@ -241,8 +242,9 @@ impl TransactionGossip {
 
         match self.txpool.add(tx, TxOrigin::Peer, account) {
             Ok(added) => {
-                // A block may have closed the nonce gap since the account was read. Read it again,
-                // or the transaction would not become executable until the next block.
+                // The transaction seems to wait for an earlier nonce, but a block may have included
+                // that nonce since the account was read. Read the account again, or the transaction
+                // would not become executable until the next block.
                 if !added.executable {
                     self.txpool.advance(&sender, self.sender_state(sender));
                 }
@@ -277,8 +279,9 @@ impl TransactionGossip {
                 continue;
             }
 
-            // The size limit is a chain parameter, and may be higher at the peer's height. So the
-            // peer is at fault only if the transaction exceeds every possible limit.
+            // Skip an oversized transaction without blaming the peer: the size limit is a chain
+            // parameter, and may be higher at the peer's height. The peer is at fault only if the
+            // transaction exceeds the highest value that the parameter can have.
             if raw.len() as u64 <= MAX_MAX_TRANSACTION_BYTES
                 && let Err(TransactionError::Oversized { .. }) = self.txpool.check_size(raw)
             {
@@ -428,8 +431,8 @@ impl JournalReadmission {
             );
         }
 
-        // Give the pool the current rules now. Otherwise it would learn of a fork only with the
-        // next block, and until then accept transactions that no block can include.
+        // Give the pool the current hard fork and chain parameters now. Otherwise it would get them
+        // only with the next block, and until then accept transactions that no block can include.
         if let Ok(forks) = chain.forks() {
             txpool.follow_fork(forks.in_force);
         }
@@ -452,7 +455,8 @@ impl JournalReadmission {
             );
         }
 
-        // Keep the deferred transactions in the journal, so that they survive another restart.
+        // Keep the transactions that the pool refused for now in the on-disk journal, so that they
+        // survive another restart before they are retried.
         txpool.set_waiting(readmission.deferred.clone());
         readmission
     }
@@ -577,8 +581,8 @@ async fn relay_unincluded_batches(
         };
         tokio::time::sleep(delay).await;
 
-        // Accepting a message makes the network relay it. The remaining messages need no answer,
-        // because the network forgets them after a while.
+        // `accept` makes gossip relay the message. The messages that are not relayed need no
+        // verdict, because gossip forgets them after a while.
         for candidate in candidates.drain(..) {
             let is_recent = candidate.queued_at.elapsed() <= MAX_RELAY_AGE;
             if is_recent && handle.is_any_in_pool(&candidate.new_hashes) {
@@ -647,14 +651,16 @@ fn batch_interval(count: usize, collection_time: Duration) -> Duration {
 /// Sends the transactions of this node's clients that blocks have skipped to the leader and to the
 /// validator after it.
 fn remind_leaders(handle: &TransactionGossip, progress: &mut InclusionProgress) {
-    // Transactions are numbered in order of arrival. Find the number below which they were skipped.
+    // The pool numbers transactions in order of arrival, and `reached` is how far blocks have got
+    // in that order. A transaction with a lower number that is still pending was skipped, perhaps
+    // because the leader never received it.
     let reached_arrival = handle.txpool.reached();
     let skipped_below = if reached_arrival > progress.last_included_arrival {
-        // Use the number that blocks had reached at the previous reminder. Peers receive recent
-        // transactions in another order, so a block can overtake one that the leader does have.
+        // Use the value from the previous call, not the current one. The leader receives recent
+        // transactions in a different order, so it may well have one that it has not included yet.
         std::mem::replace(&mut progress.last_included_arrival, reached_arrival)
     } else if progress.last_search_at.elapsed() >= INCLUSION_TIMEOUT {
-        // Blocks include nothing from this pool, so every transaction counts as skipped.
+        // No block has included a transaction of this pool for too long, so treat all as skipped.
         u64::MAX
     } else {
         return;
@@ -669,7 +675,7 @@ fn remind_leaders(handle: &TransactionGossip, progress: &mut InclusionProgress) 
     }
     let reminder: Vec<Bytes> = skipped.iter().map(|tx| tx.raw().clone()).collect();
 
-    // Assume that the builder of the last block still leads.
+    // Assume that the validator that built the head block is still the leader.
     let head = handle.chain.head();
     let members = head.validators.members();
     let leader_index = head

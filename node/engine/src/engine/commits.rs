@@ -62,21 +62,23 @@ impl CommitMeter {
     ) {
         let mut counts = self.counts();
 
-        // A new epoch publishes the same height again. That is no new block, and ends no wait.
+        // An epoch change reports the head again at the same height. No block was added, so the
+        // pending transactions are still waiting.
         if counts.height == height {
             return;
         }
         counts.height = height;
         counts.committed_transactions += transaction_count as u64;
 
-        // The block ends the current wait. Any transactions that are still pending start a new one.
+        // Record how long transactions waited for this block. If some are still pending, measure
+        // their wait for the next block from now.
         counts.update_longest_wait(now);
         if counts.transactions_waiting_since.is_some() {
             counts.transactions_waiting_since = Some(now);
         }
 
-        // A block can arrive before its transactions reach the txpool. Report a wait of zero then,
-        // because no wait at all would mean that the chain is idle.
+        // If the block arrived before its transactions reached the txpool, no wait was measured.
+        // Report zero in that case, because `None` would mean that the chain is idle.
         if transaction_count > 0 {
             counts
                 .longest_transaction_wait

@@ -48,7 +48,7 @@ impl PreviousRunState {
         let recent_records = log.records_from(chain.head().height())?;
         let last_seal = log.kept();
 
-        // `None` stands for a damaged stretch of the log.
+        // Decode the records. A `None` marks a damaged part of the log, so note where it lies.
         let mut log_records = Vec::new();
         let mut log_holes = Vec::new();
         for record in recent_records
@@ -66,7 +66,8 @@ impl PreviousRunState {
         let volume_unfitness = if !data_dir.log_matches_volume() {
             Some(Unfitness::MissingLog)
         } else if log.has_lost_kept() || stored_amnesia.is_none() {
-            // Without its seal or its list of losses, the node cannot know where it must not vote.
+            // The node has lost either its seal (its promise to stop voting in an epoch) or the
+            // file that lists which votes its log has lost. It cannot know where voting is safe.
             Some(Unfitness::DamagedLog)
         } else {
             data_dir
@@ -102,8 +103,8 @@ impl PreviousRunState {
             &self.frontier_proofs.certificates,
         );
 
-        // If the head's block is lost, wait until it is repaired. Without the head's certificate,
-        // the node could not notice that its consensus log was truncated.
+        // If the head block is damaged on disk, wait for sync to fetch it again. The node needs
+        // that block's commit certificate to detect whether its consensus log was truncated.
         if decision.action == StartupAction::StartConsensus && chain.repairs().has_lost_head() {
             decision.action = StartupAction::AwaitSync;
         }
@@ -141,7 +142,8 @@ fn activated_records(
 
         let block = Block::decode(bytes, chain.spec().chain.id, &|_| None).ok()?;
         let signed = block.record()?;
-        // A planned record is for a later epoch than its block, and was not yet in force.
+        // Keep only a record that was already in force when its block was proposed. A record for a
+        // later epoch is a planned validator change that had not yet taken effect.
         (signed.record.number == log_record.epoch).then_some(signed)
     });
 
@@ -167,8 +169,8 @@ pub fn repair_from_log(chain: &Chain, consensus_dir: &Path) -> Result<(), Storag
         return Ok(());
     };
 
-    // Skip whatever cannot be read: the log may be damaged too, or be written at the same time.
-    // This is safe because every block that is taken from the log is verified.
+    // Skip unreadable records: the consensus log may be damaged too, or may be written to during
+    // this read. That is safe, because every block taken from the log is verified.
     let log: Vec<_> = ConsensusLog::read_all(consensus_dir)
         .into_iter()
         .flatten()

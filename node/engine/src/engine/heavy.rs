@@ -20,7 +20,8 @@ use axolotl_common::{Height, PublicKey, ValidatorSet, crypto::random_bytes};
 use axolotl_consensus::Now;
 use axolotl_txpool::TxPool;
 
-// A notice's first byte is its tag. Earlier releases ignore both tags, as messages of a newer one.
+// The first byte of an encoded notice says which kind it is. Older releases do not know these two
+// values, and ignore such a message as coming from a newer release.
 const TAG_BLOCK: u8 = 13;
 const TAG_SET_ASIDE: u8 = 12;
 /// Number of random bytes after the tag. Without them, gossip would drop a repeated notice as a
@@ -127,12 +128,13 @@ impl HeavyTransactionNotices {
                 self.announced_blocks.insert(from, block);
             }
             HeavyTransactionNotice::SetAside(hashes) => {
-                // Forget the notices of former validators. Also forget the sender's previous one,
-                // or the sender would be counted twice.
+                // Forget the lists sent by former validators. Also forget the previous list from
+                // this sender, or the count below would include the sender twice.
                 self.set_aside_by_validator
                     .retain(|author, _| validators.contains(author) && *author != from);
 
-                // A single validator must never be able to drop a transaction, even if f is zero.
+                // Drop a transaction once f + 1 validators report it as too slow, but require at
+                // least two, so that one validator cannot censor it even when f is zero.
                 let required_validators = validators.blocking_minority().max(2);
                 for hash in hashes.iter().filter(|hash| txpool.contains(hash)) {
                     let other_validators = self

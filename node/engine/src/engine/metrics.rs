@@ -137,6 +137,7 @@ impl EngineMetrics {
             "Duration of syncing decided blocks to disk and making them visible",
             self.block_publish_durations.clone(),
         );
+
         catalog.counter(
             "axolotl_consensus_late_rounds_total",
             &[],

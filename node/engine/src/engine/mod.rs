@@ -407,7 +407,8 @@ impl Engine {
     /// Returns once the runner's thread has run an empty task. That cannot happen while the thread
     /// is blocked on a lock or a disk, so a caller can detect a hang with a timeout.
     pub async fn ping(&self) {
-        // The task fails only if the engine has stopped, and then the process ends anyway.
+        // Ignore the result: the empty task fails only if the engine has stopped, and then the
+        // process is exiting anyway.
         let _ = self.runner_runtime.wait().await.spawn(async {}).await;
     }
 

@@ -78,7 +78,8 @@ impl PreviewScheduler {
             return None;
         }
 
-        // The leader is one height ahead if it has committed the current block before this node.
+        // Also accept a block for the next height: the leader may have committed the current block
+        // before this node has.
         let height = Height(peek_header(preview).ok()?.number);
         let is_current_or_next = (current_height..=current_height.next()).contains(&height);
         if height <= self.highest_height_executed || !is_current_or_next {

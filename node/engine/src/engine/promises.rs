@@ -53,7 +53,8 @@ impl PromiseStore {
     ) -> Result<(), PromiseStoreError> {
         let bytes = borsh::to_vec(&promises).expect("writing to a Vec does not fail");
         data_dir.write_record(PROMISES_RECORD, &bytes)?;
-        // Note that the file exists, so that a later start can detect its loss.
+        // Leave a marker that the promises file was written. If the file is later lost, the next
+        // start then notices, instead of assuming that nothing was promised.
         data_dir.note_commitments()?;
 
         self.promises = promises;
@@ -75,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn promises_survive_a_restart_and_an_undecodable_file_is_an_error() {
+    fn promises_made_to_the_registry_survive_a_restart_and_a_corrupt_file_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let start = start(1, 1);
         let attempt = 4;
@@ -93,7 +94,7 @@ mod tests {
         }
         let data = DataDir::open(dir.path()).unwrap();
         assert_eq!(PromiseStore::open(&data).unwrap().get(), promised);
-        // An unreadable record does not count as an empty one.
+        // A corrupt promises file is an error, and is not read as "nothing was promised".
         data.write_record(PROMISES_RECORD, &[1, 2, 3]).unwrap();
         assert!(PromiseStore::open(&data).is_err());
     }

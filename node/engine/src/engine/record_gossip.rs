@@ -51,19 +51,22 @@ mod tests {
     use crate::test_chain::{authority, spec};
 
     #[test]
-    fn a_record_round_trips_and_malformed_or_newer_messages_do_not_decode() {
+    fn a_gossiped_epoch_record_round_trips_and_malformed_or_newer_formats_do_not_decode() {
         let (spec, _) = spec(1_000);
         let record = spec
             .genesis
             .first_epoch_record()
             .sign(&spec.chain, &authority());
+
         let (one, two) = (encode_message(1, &record), encode_message(2, &record));
         assert_ne!(one, two, "a copy must differ to be passed on again");
         assert_eq!(decode_message(&one), Some(record.clone()));
         assert_eq!(decode_message(&two), Some(record));
+
         assert_eq!(decode_message(&one[..one.len() - 1]), None);
         assert_eq!(decode_message(&[one, vec![0]].concat()), None);
         assert_eq!(decode_message(&[]), None);
+
         let with = |request: &[u8]| {
             let request = request.to_vec();
             borsh::to_vec(&GossipedRecordMessage {

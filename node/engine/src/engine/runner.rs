@@ -143,8 +143,9 @@ impl EngineRunner {
         let key = parts.key.public();
         let promises = PromiseStore::open(&parts.data_dir)?;
 
-        // An unfit node gives the driver a random key. That key is in no validator set, so the
-        // driver follows the chain and signs nothing.
+        // If the data directory cannot be trusted (e.g. its consensus log is damaged), voting could
+        // double-sign. Give consensus a random key instead: that key is in no validator set, so the
+        // node follows the chain without voting.
         let signing_key = if parts.previous_run.volume_unfitness.is_some() {
             KeyPair::generate()
         } else {
@@ -166,8 +167,8 @@ impl EngineRunner {
             read_summary: read_block_summary,
         };
 
-        // Use half the interval at which validators repeat their messages, so that the limiter
-        // drops no honest repetition.
+        // The limiter drops a message that is repeated within its interval. Make that half the
+        // interval at which validators rebroadcast, so that honest rebroadcasts are relayed.
         let relay_limiter = RelayLimiter::new(Duration::from_millis(timing.rebroadcast_ms / 2));
 
         let next = next_height_start(&parts.chain);
@@ -287,8 +288,9 @@ impl EngineRunner {
                         .collect();
                     self.on_inbound_batch(batch).await?;
                 }
-                // Under load, every transaction changes the txpool. Ignore those changes while
-                // consensus already knows that there is work for an ordinary block.
+                // Under load the txpool changes with every transaction. Do not wake up for those
+                // changes while consensus already knows that a block is needed, unless all it knows
+                // of is "heavy" transactions (those so slow that each gets a block of its own).
                 () = txpool_changed.notified(), if !self.has_pending_work || self.has_only_heavy_work => {
                     self.update_pending_work().await?;
                 }
@@ -301,10 +303,12 @@ impl EngineRunner {
     /// Starts consensus at the height above the head, by replaying the consensus log.
     async fn replay(&mut self, previous_run: PreviousRunState) -> Result<(), EngineError> {
         let height_start = next_height_start(&self.chain);
-        // Read this node's signatures from the proofs first, because verifying removes the proofs.
+        // The registry's proofs of the chain's progress may contain this node's own signatures.
+        // Copy those out first, because `take_verified_proofs` removes the proofs.
         let own_votes_and_seal = self.frontier_proofs.votes_and_seal_of(&self.key);
 
-        // Before its first height, the validator only records these inputs and returns no effects.
+        // Consensus has not started yet, so `step` only records these inputs. It returns no effects
+        // that would have to be performed.
         let verified_proofs = self.take_verified_proofs();
         let hold = Input::HeldAsOldCopy(previous_run.is_held_as_old_copy);
         for input in verified_proofs.into_iter().chain([hold]) {
@@ -315,8 +319,9 @@ impl EngineRunner {
             self.restore_amnesia(&previous_run)?;
         }
 
-        // The log of an unfit node may be incomplete, so keep only its votes and seals. The other
-        // records would restore no vote.
+        // A node whose data directory cannot be trusted never votes, and its log may be incomplete.
+        // Replay only the votes and seals (promises to stop voting in an epoch): the other records
+        // serve only to resume voting.
         let mut records = previous_run.evidence.log_records;
         if self.volume_unfitness.is_some() {
             records.retain(|record| matches!(record.entry, LogEntry::Vote(_) | LogEntry::Seal));
@@ -327,7 +332,8 @@ impl EngineRunner {
             .replay(elapsed_since(self.started_at), height_start, records);
         self.perform(effects).await?;
 
-        // Only after the replay can the validator see whether its log lacks these signatures.
+        // Now show the validator the signatures of this node that the registry holds. Only after
+        // the replay can it tell whether its log lacks one, which means that the log lost records.
         self.feed_all(own_votes_and_seal).await?;
 
         self.publish_new_height();
@@ -393,7 +399,8 @@ impl EngineRunner {
                     return Ok(ControlFlow::Continue(()));
                 }
 
-                // The decision stays the same until the worker has acted, so submit it only once.
+                // This loop computes the same action again until the worker has performed it.
+                // Submit each action only once.
                 if decision.action != last_action {
                     last_action = decision.action.clone();
                     self.submit_startup_action(decision.action).await?;
@@ -472,8 +479,8 @@ impl EngineRunner {
 
     /// Stores the registry's proofs until they can be verified. Fails if one of them shows a fork.
     fn store_frontier_proofs(&mut self, proofs: FrontierProofs) -> Result<(), EngineError> {
-        // Skip the check if a conflict is already recorded. The node would otherwise exit at every
-        // start, and its status could never show the conflict.
+        // Finding a fork ends the process. Skip the check if an earlier run has already recorded a
+        // conflict, or the node would exit at every start and could never report it in its status.
         let has_recorded_conflict =
             matches!(self.volume_unfitness, Some(Unfitness::Conflict { .. }));
         if !has_recorded_conflict {
@@ -501,8 +508,8 @@ impl EngineRunner {
     fn check_for_fork(&mut self, certificate: &CommitCertificate) -> Result<(), EngineError> {
         let CommitCertificate { height, block, .. } = *certificate;
 
-        // Ignore read errors. A damaged block proves no fork, and if the store itself is failing,
-        // other code ends the process.
+        // Treat an unreadable block as absent: damage on disk is no evidence of a fork. If the
+        // whole store is failing, other code ends the process.
         let stored_block = self.chain.block(height).ok().flatten();
         let stored_certificate = stored_block
             .as_ref()
@@ -555,6 +562,7 @@ impl EngineRunner {
                 })
                 .await
             }
+
             WorkerOutput::Built {
                 height,
                 round,
@@ -591,6 +599,7 @@ impl EngineRunner {
                 head,
                 is_decided_by_votes,
             } => self.on_head_changed(&head, is_decided_by_votes).await,
+
             WorkerOutput::Conflict(conflict) => Err(self.record_conflict(conflict)),
             WorkerOutput::Fatal(error) => Err(error),
         }
@@ -610,9 +619,9 @@ impl EngineRunner {
             "block is final"
         );
 
-        // Update the pending work before starting the next height. Otherwise that height would
-        // start at once for work that the new block has already done. Notifying the agent updates
-        // the pending work too.
+        // Recompute whether another block is needed before starting the next height. Otherwise
+        // consensus would start a round at once, for transactions that the new head already
+        // includes. `notify_agent` also calls `update_pending_work`.
         if self.validator.newest_pending_record().is_some() {
             self.notify_agent(AgentEvent::HeadChanged).await?;
         } else {
@@ -648,9 +657,10 @@ impl EngineRunner {
         let backlog = self.txpool.stats().executable;
         self.feed(Input::Backlog(backlog)).await?;
 
-        // Read the height's start before verifying the proofs. The worker may enter a new epoch
-        // between the two steps, and in the opposite order a height of that epoch could start with
-        // the epoch's proofs still unverified.
+        // Keep this order, because the worker thread may move the chain to a new epoch at any time.
+        // The registry's proofs for an epoch can be verified only once that epoch is known. If they
+        // were verified first, `height_start` could be in a newer epoch, and voting would start
+        // there without its proofs.
         let height_start = next_height_start(&self.chain);
         let verified_proofs = self.take_verified_proofs();
         self.feed_all(verified_proofs).await?;
@@ -744,7 +754,8 @@ impl EngineRunner {
     /// Fires the consensus timers that have expired, and wakes the agent if its time has come.
     async fn on_timers(&mut self) -> Result<(), EngineError> {
         while let Some(timer) = self.timers.pop_due(elapsed_since(self.started_at)) {
-            // To pace blocks, consensus needs to know whether transactions arrived in the pause.
+            // The pause between two blocks is over. Consensus times the next block by whether
+            // transactions are still arriving, so tell it when the last one came.
             if timer.kind == TimerKind::NextBlock {
                 self.feed(Input::TimeSinceLastTransaction(self.txpool.quiet()))
                     .await?;
@@ -756,7 +767,8 @@ impl EngineRunner {
             self.notify_agent(AgentEvent::Wake).await?;
         }
 
-        // Check that the work still exists: transactions can leave the txpool without a block.
+        // Check that a block is still needed: the pending transactions may have been dropped from
+        // the txpool without being included.
         if self.has_pending_work {
             self.update_pending_work().await?;
         }
@@ -780,9 +792,10 @@ impl EngineRunner {
                 tracing::debug!(height = %self.height(), %round, stretch_ms, "a round begins");
             }
 
-            // Every round since the last published one has ended without a decision. The range is
-            // empty when a new height starts at round 0. A large jump is cut off at `MAX_MEMBERS`
-            // rounds, after which the proposers only repeat.
+            // Count each round since the last status update as missed by its proposer, because it
+            // ended without a decision. The range is empty when a new height starts at round 0.
+            // Count at most `MAX_MEMBERS` rounds of a large jump: beyond that, the proposers only
+            // repeat.
             for missed_round in (status.round.0..round.0).take(MAX_MEMBERS) {
                 if let Some(proposer) = driver.proposer_of(Round(missed_round)) {
                     status.count_missed_round(proposer);
@@ -798,8 +811,8 @@ impl EngineRunner {
             status.is_voting = is_voting;
             status.unfitness = unfitness;
 
-            // A lost vote at some height proves that this node had the block below that height.
-            // Losses in earlier epochs no longer count.
+            // If this node signed a vote at height H that its log has lost, it must once have had
+            // block H - 1. Report that height, unless the lost vote is from an earlier epoch.
             let lost_vote_position = driver
                 .amnesia()
                 .lost_votes
@@ -826,7 +839,8 @@ impl EngineRunner {
     async fn on_inbound_batch(&mut self, batch: Vec<RunnerMessage>) -> Result<(), EngineError> {
         let mut turn = MessageBatchResults::default();
         for inbound in batch {
-            // Other messages perform their effects at once, and must not overtake the turn's.
+            // The effects of consensus messages are collected in `turn`, while any other message
+            // takes effect at once. Perform the collected effects first, to keep the order.
             if !matches!(inbound, RunnerMessage::Message { .. }) {
                 self.end_turn(&mut turn).await?;
             }
@@ -858,6 +872,7 @@ impl EngineRunner {
             RunnerMessage::Message {
                 from, bytes, token, ..
             } => self.on_consensus_gossip(from, &bytes, token, turn).await,
+
             RunnerMessage::HighestVote { answer, seal } => {
                 if let Some(seal) = seal {
                     self.feed(Input::SealSeen(seal)).await?;
@@ -875,6 +890,7 @@ impl EngineRunner {
                     .send_modify(|status| status.is_held_as_old_copy = false);
                 self.feed(Input::HeldAsOldCopy(false)).await
             }
+
             RunnerMessage::Directive { directive, reply } => {
                 self.on_directive(*directive, reply).await
             }
@@ -884,6 +900,7 @@ impl EngineRunner {
                 }
                 Ok(())
             }
+
             RunnerMessage::RecordGossiped {
                 from, bytes, token, ..
             } => self.on_record_gossip(from, &bytes, token).await,
@@ -902,6 +919,7 @@ impl EngineRunner {
                 })
                 .await
             }
+
             RunnerMessage::PrepareToStop {
                 leadership_handed_over: handover_done,
             } => {
@@ -922,8 +940,9 @@ impl EngineRunner {
         token: MessageToken,
         turn: &mut MessageBatchResults,
     ) -> Result<(), EngineError> {
-        // Previews and notices are never relayed. Both can start a job of the worker, so end the
-        // turn first: it may hold the commit of the parent block, which the job must follow.
+        // A preview (the leader's block, sent ahead of its proposal) and a notice about slow
+        // transactions are never relayed. Either can make the worker execute a block, so first
+        // perform the effects collected in `turn`: they may commit that block's parent.
         if let Some(preview) = previews::block_of(bytes) {
             self.network.ignore(token);
             self.end_turn(turn).await?;
@@ -958,7 +977,8 @@ impl EngineRunner {
             return Ok(());
         };
 
-        // A preview gets as much time as the check of a proposal in round 0.
+        // Limit the early execution of the leader's block to the length of round 0, the same time
+        // that the execution of its proposal would get.
         let timing = &self.chain.spec().genesis.axolotl().timing;
         let round_duration =
             Duration::from_millis(timing.propose_ms + timing.prevote_ms + timing.precommit_ms);
@@ -998,8 +1018,9 @@ impl EngineRunner {
         token: MessageToken,
         turn: &mut MessageBatchResults,
     ) {
-        // Decode with the largest block size that the chain can ever allow. The driver applies the
-        // limit of the message's height.
+        // The block size limit can change with the height, which is unknown until the message is
+        // decoded. So decode with the highest possible limit; consensus applies the exact one
+        // later.
         let max_block_bytes = max_encoded_bytes(self.chain.spec().block_bytes_ceiling());
         let message = match Message::decode(bytes, max_block_bytes) {
             Ok(message) => message,
@@ -1019,8 +1040,9 @@ impl EngineRunner {
         let height = self.height();
         let admission = self.validator.judge(&message);
 
-        // A message for a decided height is ignored, but can still show that a validator was sent
-        // another block. The deferred messages of that height must then be relayed.
+        // This node holds back some relays while all validators seem to have the same block. A
+        // message that shows otherwise must release them, even if that message is itself ignored
+        // because its height is already decided.
         let may_show_disagreement = match admission {
             MessageAdmission::Accept => true,
             MessageAdmission::Ignore(_) => message.height() < height,
@@ -1083,16 +1105,17 @@ impl EngineRunner {
         let head = self.chain.head();
         let params = self.chain.params_above(&head);
 
-        // A transaction that only waits for a lower base fee counts as work, because the fee falls
-        // only when blocks are made.
+        // A transaction priced below the current base fee still calls for a block, if the fee can
+        // fall that far: the base fee falls only when blocks are made.
         let lowest_base_fee = lowest_reachable(base_fee_above(&self.chain), params.base_fee_floor);
         let pool_work = self.txpool.work(lowest_base_fee);
         let has_transactions = pool_work != PoolWork::None;
         self.commit_meter
             .set_pending(Instant::now(), has_transactions);
 
-        // Wallets derive their fee cap from the head's base fee. If that fee is outside newly
-        // changed bounds, make a block now instead of waiting for the next empty one.
+        // Wallets derive their fee cap from the head's base fee. If the chain's fee bounds have
+        // just changed and that fee is outside them, make a block now, so that wallets do not use
+        // the outdated fee until the next periodic empty block.
         let is_head_fee_out_of_bounds = head
             .header
             .base_fee_per_gas

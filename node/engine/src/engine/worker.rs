@@ -344,6 +344,7 @@ impl BlockWorker {
                 limit,
             } => self.check((height, round), block, &bytes, &limit),
             WorkerJob::Commit { certificate, bytes } => self.commit(certificate, &bytes),
+
             WorkerJob::ApplyBlocks { blocks, reply } => self.apply_blocks(&blocks, reply),
             WorkerJob::AdoptState {
                 download: copy,
@@ -353,6 +354,7 @@ impl BlockWorker {
                 genesis_path,
                 reply,
             } => self.build_state(genesis_path, reply),
+
             WorkerJob::ActivateRecord {
                 record,
                 adopted_block,
@@ -394,7 +396,9 @@ impl BlockWorker {
 
         let started_at = Instant::now();
         let timestamp = timestamps::for_new_block(unix_now_s(), self.chain.tip().header.timestamp);
-        // A heavy transaction must not delay a change of validators or of the leader.
+        // A "heavy" transaction is so slow that it gets a block of its own. Do not take one if this
+        // block changes the validators (`record`) or the leader (`successor`), because it would
+        // delay that change.
         let may_be_heavy = allows_heavy && record.is_none() && successor.is_none();
         let attributes = BlockAttributes {
             timestamp,
@@ -404,7 +408,8 @@ impl BlockWorker {
 
         let outcome =
             if may_be_heavy && let Some(tx) = self.txpool.next_heavy(base_fee_above(&self.chain)) {
-                // Announce the block first, so that the other validators build it at the same time.
+                // Announce the block before building it, so that the other validators execute the
+                // slow transaction in parallel with this node instead of after it.
                 self.send_output(WorkerOutput::HeavyBlockStarted(HeavyBlockAnnouncement {
                     height,
                     timestamp,
@@ -413,7 +418,9 @@ impl BlockWorker {
                 self.heavy_builder
                     .build((&self.chain, &self.txpool), attributes, tx, control)
             } else {
-                // A successor is written into the finished block, which a preview would not match.
+                // A preview lets peers execute the block before it is proposed. Send none if the
+                // block names the next leader: that name is added after the build, so the block
+                // that peers computed would not match the proposal.
                 let may_send_preview = successor.is_none();
                 self.build_ordinary(attributes, budget, may_send_preview, control)
             };
@@ -469,7 +476,8 @@ impl BlockWorker {
             BudgetedTxSource::new(candidates, &limit, budget, max_budget, &send_preview);
         let built = self.chain.build(attributes, &mut source, &limit)?;
 
-        // Later builds use what this one has measured.
+        // Remember for later builds which transactions ran out of time, and how long the trie roots
+        // took to compute.
         let too_slow = source.too_slow_transactions;
         self.heavy_builder.note_too_slow(&self.txpool, too_slow);
         self.root_cost = limit.measured_root_cost();
@@ -487,7 +495,8 @@ impl BlockWorker {
     ) -> Result<(), EngineError> {
         self.drop_stale_executions();
 
-        // If a block is already cached, the proposal has come first and has been executed.
+        // A non-empty cache means that the leader's proposal arrived first and has already been
+        // executed, so building the block again would gain nothing.
         let is_worth_building = self.next_height() == block.height
             && self.execution_cache.is_empty()
             && block.timestamp <= self.latest_accepted_timestamp()
@@ -527,7 +536,8 @@ impl BlockWorker {
         let Ok(preview) = self.txpool.decode_block(bytes) else {
             return Ok(());
         };
-        // The check of a cached block does not look at its timestamp, so that is checked here.
+        // Validate the timestamp here, because `check` skips that step for a block that it finds in
+        // the cache.
         if preview.header.timestamp > self.latest_accepted_timestamp() {
             return Ok(());
         }
@@ -597,7 +607,8 @@ impl BlockWorker {
                     }
                     verdict
                 }
-                // These two failures are this node's own, and say nothing about the block.
+                // A state read error or an unsupported hard fork is this node's problem. Stop the
+                // node instead of declaring the block invalid.
                 Err(ExecutionRefusal::State(error)) => return Err(error.into()),
                 Err(ExecutionRefusal::UnknownFork(fork)) => return Err(fork.into()),
                 Err(ExecutionRefusal::NotYet) => ExecutionVerdict::NotYet,
@@ -749,7 +760,8 @@ impl BlockWorker {
             ..
         } = certificate;
 
-        // Sync may have stored a block at this height first. That must be the same block.
+        // Block sync may have stored a block at this height already. That is fine only if it is the
+        // block that consensus decided.
         if height != self.next_height() {
             return match self.chain.block(height)? {
                 Some(stored) if stored.hash.0 == block.0 => Ok(()),
@@ -757,7 +769,8 @@ impl BlockWorker {
             };
         }
 
-        // If a record has ended the epoch that decided the block, the chain has forked.
+        // The validators of one epoch decided this block, but an epoch record has meanwhile given
+        // this height to another epoch. The chain has forked.
         let in_force = self.chain.tip().validators.epoch();
         if certificate.epoch != in_force {
             return Err(EngineError::Conflict(ChainConflict::DecidedByEndedEpoch {
@@ -807,8 +820,8 @@ impl BlockWorker {
     /// Makes the appended blocks durable and visible, and notifies the txpool and the runner.
     /// `mined` holds the transactions of those blocks.
     fn publish(&mut self, mined: &[Tx], is_decided_by_votes: bool) -> Result<(), EngineError> {
-        // Clients are quoted the next block's fee as soon as the head is visible. Lower the
-        // txpool's floor before that, or it could refuse a transaction that pays the quoted fee.
+        // RPC clients are quoted the next block's fee as soon as the new head is visible. Lower the
+        // txpool's minimum fee first, or it could refuse a transaction that pays the quoted fee.
         self.txpool
             .lower_floor(self.chain.params_above(&self.chain.tip()).base_fee_floor);
 
@@ -816,8 +829,9 @@ impl BlockWorker {
         self.chain.publish()?;
         self.metrics.record_publication(started_at.elapsed());
 
-        // If a damaged block was just replaced, the block log may already hold the blocks above it.
-        // Executing those moves the head beyond the blocks that `mined` covers.
+        // If the new block replaced one that was damaged on disk, the later blocks may still be
+        // stored, and `resume_replay` executes them. `mined` lacks their transactions, so the
+        // txpool must then check all its senders again.
         let has_head_jumped = self.chain.resume_replay()?;
         if has_head_jumped {
             return self.publish_after_jump();
@@ -850,8 +864,8 @@ impl BlockWorker {
         self.txpool.on_block(mined, &read_sender, base_fee);
         self.txpool.follow_params(params);
 
-        // After a change of roles, check every sender again: an account that has lost its role may
-        // still have transactions in the txpool.
+        // If account permissions have changed, check every sender again: an account that may no
+        // longer send transactions can still have some in the txpool.
         let current_roles_hash = roles_hash(&params, &*state);
         if current_roles_hash != self.last_roles_hash {
             self.txpool.on_jump(&read_sender, base_fee);

@@ -410,7 +410,8 @@ impl SyncMachine {
             return false;
         }
 
-        // Peers in back-off count too, because only a tick would notice that the back-off is over.
+        // Include peers that are in back-off: without further ticks, sync would never notice that
+        // their back-off has ended.
         let is_any_peer_ahead = self
             .peers
             .values()

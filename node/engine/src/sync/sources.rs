@@ -158,8 +158,8 @@ impl ChainDataSources {
         let stored_offers = self.stored_history.borrow().clone();
         let upstreams = self.upstreams.borrow().clone();
 
-        // An offer has no upper bound, because a peer also serves the blocks that its log holds
-        // above its head.
+        // Assume no upper limit on the heights that a source serves: a peer may have stored blocks
+        // above the head that it reports, and serves those too.
         let blocks_from = |oldest: Height| BlockRanges::of(oldest, Height(u64::MAX));
 
         let mut offers = Vec::new();

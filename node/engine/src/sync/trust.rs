@@ -120,7 +120,7 @@ mod tests {
         trust.note_signed_epoch(Epoch(6));
         trust.note_signed_epoch(Epoch(5));
         assert_eq!(trust.newest_epoch().await, Epoch(6));
-        // An answer that nobody signed is replaced by the next one.
+        // The registry's answer is unsigned, so its next answer replaces it even if that is lower.
         trust.note_registry_epoch(Epoch(900));
         assert_eq!(trust.newest_epoch().await, Epoch(900));
         trust.note_registry_epoch(Epoch(2));

@@ -57,7 +57,7 @@ impl TxRetryQueue {
 /// Returns whether the pool's refusal depends on the head, so that the next block may lift it.
 fn is_worth_retrying(refusal: &TxPoolError) -> bool {
     match refusal {
-        // These refusals are temporary too, but retries would add to the overload that causes them.
+        // A full pool or a sender at its limit is temporary, but retries would add to the overload.
         TxPoolError::Full | TxPoolError::SenderLimit(_) => false,
         // The minimum fee is a chain parameter, which the next block may lower.
         TxPoolError::Underpriced { .. } => true,
@@ -72,7 +72,8 @@ pub(super) async fn retry(handle: TransactionGossip, mut queue: RetryQueueReceiv
         for delay in RETRY_DELAYS {
             tokio::time::sleep(delay).await;
 
-            // Offer each transaction to the pool, and keep those that are still too early.
+            // Offer each transaction to the pool again. Keep for the next retry those that are
+            // refused for a reason that a later block may remove.
             let handle = handle.clone();
             let still_early = tokio::task::spawn_blocking(move || {
                 batch.retain(|(tx, _reservation)| {

@@ -162,7 +162,8 @@ async fn fetch_page(
     };
     let page = decode_page(&answer).ok_or(PoolSyncError::Malformed)?;
 
-    // Wait for the peer's head, because an older state could refuse valid transactions.
+    // Wait until this node's chain has reached the peer's height. Checked against an older state,
+    // valid transactions could be refused.
     if !page.transactions.is_empty() {
         let mut heads = handle.chain.subscribe();
         heads

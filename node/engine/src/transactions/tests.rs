@@ -72,7 +72,7 @@ async fn a_transaction_that_arrives_before_its_funding_block_is_pooled_on_retry(
 }
 
 #[tokio::test]
-async fn a_batch_is_relayed_only_for_a_transaction_that_is_new() {
+async fn a_gossiped_batch_is_relayed_only_if_it_adds_a_new_transaction_to_the_pool() {
     let directory = tempfile::tempdir().unwrap();
     let (handle, _tasks) = start(directory.path()).await;
     let txpool = &handle.txpool;
@@ -134,7 +134,7 @@ fn the_interval_between_gossip_batches_grows_with_the_load() {
 }
 
 #[test]
-fn journaled_transactions_are_readmitted_deferred_or_refused_by_the_next_blocks_rules() {
+fn after_a_restart_saved_transactions_return_to_the_pool_only_once_they_are_valid() {
     let directory = tempfile::tempdir().unwrap();
     let chain = open(directory.path(), StorageOptions::default());
     append(&chain, vec![call(0, 0).sign()], Vec::new());

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_wait_lasts_from_a_pending_transaction_to_the_next_block() {
+fn the_reported_wait_is_measured_from_the_first_pending_transaction_to_the_next_block() {
     let (meter, start) = (CommitMeter::default(), Instant::now());
     let at = |ms| start + Duration::from_millis(ms);
     let wait = |ms| meter.take_report(at(ms)).longest_wait_ms;

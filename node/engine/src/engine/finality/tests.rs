@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn percentiles_cover_only_the_last_minute_and_the_samples_are_bounded() {
+fn finality_time_percentiles_cover_only_the_last_minute_and_keep_a_bounded_number_of_samples() {
     let times = FinalityTimes::default();
     let start = Instant::now();
     assert_eq!(times.summary(start), None);

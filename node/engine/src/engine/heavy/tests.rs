@@ -28,7 +28,7 @@ fn setup(n: u8) -> (ValidatorSet, TxPool, B256) {
 }
 
 #[test]
-fn notices_round_trip_and_earlier_releases_ignore_them() {
+fn notices_about_slow_transactions_round_trip_and_older_releases_ignore_them() {
     let hashes =
         |count: u8| HeavyTransactionNotice::SetAside((0..count).map(B256::repeat_byte).collect());
     for notice in [HeavyTransactionNotice::Block(BLOCK), hashes(128)] {
@@ -44,7 +44,7 @@ fn notices_round_trip_and_earlier_releases_ignore_them() {
 }
 
 #[test]
-fn a_transaction_is_set_aside_on_the_notices_of_f_plus_one_validators() {
+fn a_transaction_is_dropped_from_the_pool_once_f_plus_one_validators_report_it_as_too_slow() {
     for (n, authors, is_dropped) in [
         (4, &[1, 1, 1][..], false),
         (4, &[8, 1, 9], false),
@@ -64,7 +64,7 @@ fn a_transaction_is_set_aside_on_the_notices_of_f_plus_one_validators() {
 }
 
 #[test]
-fn a_set_aside_transaction_is_announced_at_once_and_again_after_the_interval() {
+fn a_transaction_dropped_as_too_slow_is_announced_at_once_and_then_periodically() {
     let (_, txpool, hash) = setup(4);
     let mut notices = HeavyTransactionNotices::default();
     assert_eq!(notices.own_notice_if_due(Now::from_secs(10), &txpool), None);
@@ -78,7 +78,7 @@ fn a_set_aside_transaction_is_announced_at_once_and_again_after_the_interval() {
 }
 
 #[test]
-fn a_heavy_block_announced_early_is_kept_until_its_height() {
+fn a_block_announcement_that_arrives_early_is_kept_until_the_node_reaches_its_height() {
     let (validators, txpool, _) = setup(4);
     let (mut notices, leader) = (HeavyTransactionNotices::default(), member(1).public_key);
     notices.receive(

@@ -22,7 +22,7 @@ fn block(number: u64, gas_used: u64, body: u8) -> Block {
 }
 
 #[test]
-fn a_preview_is_sent_only_for_many_changed_keys_and_earlier_releases_ignore_it() {
+fn a_block_is_sent_ahead_of_its_proposal_only_if_it_changes_much_state_and_old_nodes_ignore_it() {
     let preview = block(1, 0, 7);
     assert_eq!(encode_if_worthwhile(&preview, MIN_KEYS - 1, 3), None);
     assert_eq!(encode_if_worthwhile(&preview, MIN_KEYS, 0), None);
@@ -32,7 +32,7 @@ fn a_preview_is_sent_only_for_many_changed_keys_and_earlier_releases_ignore_it()
 }
 
 #[test]
-fn one_preview_per_height_is_taken_from_the_leader() {
+fn a_block_sent_ahead_of_its_proposal_is_accepted_only_from_the_leader_and_once_per_height() {
     let mut previews = PreviewScheduler::default();
     for (from, number, is_admitted) in [
         (PublicKey([2; 32]), 5, false),
@@ -54,7 +54,7 @@ fn one_preview_per_height_is_taken_from_the_leader() {
 }
 
 #[test]
-fn checking_another_body_cancels_the_preview_and_a_preview_after_a_check_is_refused() {
+fn early_execution_of_a_block_is_cancelled_if_the_proposal_differs_and_skipped_if_it_came_first() {
     let check = |body| WorkerJob::Check {
         height: Height(5),
         round: Round(0),

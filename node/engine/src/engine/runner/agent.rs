@@ -111,7 +111,8 @@ impl EngineRunner {
             take_over,
         );
 
-        // New promises must be durable before the registry learns that it was accepted.
+        // Accepting a registry is a promise to refuse other registries. Write that promise to disk
+        // before answering, or a crash could make this node forget it.
         if let Ok(promises) = outcome
             && promises != stored_promises
         {
@@ -161,7 +162,8 @@ impl EngineRunner {
         &mut self,
         event: AgentEvent,
     ) -> Result<(), EngineError> {
-        // The task may have staged a draft or activated a record, and both contain seals.
+        // The task may have stored a draft or final recovery record. Both list the validators'
+        // seals (promises to stop voting in the old epoch), which this node reports to its peers.
         self.publish_seals();
         self.notify_agent(event).await
     }
@@ -221,7 +223,8 @@ impl EngineRunner {
                 .and_then(|staged| Some(staged.adopted_block.clone()?.into())),
             volume_unfitness: self.volume_unfitness.clone(),
             is_data_lost: self.data_dir.has_vanished(),
-            // Read errors are ignored here: if the store is failing, other code ends the process.
+            // On a read error, use the defaults. If the store is failing, other code ends the
+            // process.
             forks: self.chain.forks().unwrap_or_default(),
             params: self.chain.params().unwrap_or_default(),
             has_fixed_administrators: self.chain.has_fixed_administrators(),
@@ -239,6 +242,7 @@ impl EngineRunner {
             AgentEffect::PersistPromises(promises) => {
                 self.promises.persist(&self.data_dir, promises)?;
             }
+
             AgentEffect::AnswerDirective { ticket, answer } => {
                 if let Some(AgentCaller::Directive(reply)) = self.agent_callers.remove(&ticket)
                     && reply.send(*answer).is_err()
@@ -255,6 +259,7 @@ impl EngineRunner {
                     }
                 }
             }
+
             AgentEffect::StageDraft {
                 task_id,
                 ballot,
@@ -288,8 +293,10 @@ impl EngineRunner {
                 self.agent_tasks
                     .spawn(tasks::run_with_timeout(time_left, task_id, task));
             }
+
             AgentEffect::GossipRecord(record) => {
-                // A random copy number keeps gossip from dropping a repetition as a duplicate.
+                // Add a random number to the message, or gossip would drop a resent record as a
+                // duplicate.
                 let copy = u64::from_le_bytes(random_bytes());
                 let outcome = self.network.publish_record(encode_message(copy, &record));
                 if let Err(error) = outcome {
@@ -315,7 +322,7 @@ impl EngineRunner {
         });
         self.publish_round_status();
 
-        // The file keeps the node unfit after a restart.
+        // Write the conflict to disk, so that the node still refuses to vote after a restart.
         if let Err(error) = self
             .data_dir
             .write_record(CONFLICT_RECORD, detail.as_bytes())

@@ -147,8 +147,9 @@ impl EngineRunner {
                 Effect::Misbehaviour(evidence) => self.report_equivocation(evidence),
                 Effect::AskHighestVotes => {
                     tracing::info!("asking the other validators for this node's last vote");
-                    // Update the status first. The `Engine` handle may discard the answers unless
-                    // the status shows that the amnesia check waits for them.
+                    // Update the status before asking. `Engine::deliver_highest_vote` may discard
+                    // the peers' answers unless the status shows that this node is waiting for
+                    // them.
                     self.publish_round_status();
                     self.network.ask_statuses();
                 }
@@ -178,7 +179,8 @@ impl EngineRunner {
             }
         }
 
-        // Stop building the leader's heavy block once consensus no longer waits for that block.
+        // This node may be building its own copy of the leader's "heavy" block (a block for one
+        // very slow transaction). Cancel that build once consensus no longer waits for the block.
         if !self.validator.driver().is_heavy_round()
             && let Some(control) = self.heavy_build_control.take()
         {
@@ -197,7 +199,8 @@ impl EngineRunner {
     fn append_to_log(&mut self, record: &LogRecord) -> Result<(), EngineError> {
         let bytes = record.encode();
         match record.entry {
-            // The log drops the records of old heights, but a seal must be kept for ever.
+            // The log prunes the records of old heights. A seal (this node's promise never to vote
+            // in an epoch again) must outlive that pruning.
             LogEntry::Seal => self.log.append_kept(record.epoch, record.height, &bytes)?,
             _ => self.log.append(record.epoch, record.height, &bytes)?,
         }
@@ -215,8 +218,8 @@ impl EngineRunner {
              validator set"
         );
 
-        // The set of equivocators is bounded. Storing evidence only for its members bounds the
-        // evidence too.
+        // `equivocators` has a size limit. Store evidence only for validators in that set, so that
+        // the evidence cannot grow without limit either.
         self.status.send_modify(|status| {
             if status.equivocators.contains(&validator) {
                 status
@@ -263,9 +266,10 @@ impl EngineRunner {
 
     /// Relays a short message that arrived on the direct topic to every peer.
     pub(super) fn relay(&self, mut message: Message) {
-        // Give a proposal a random copy number. Gossip drops bytes that it has seen before, so a
-        // proposer could otherwise block the relay by sending the same bytes on both topics. Votes
-        // keep their number: they are too many for every node's copy to reach every engine.
+        // Gossip drops bytes that it has seen before, so a proposer could suppress this relay by
+        // publishing the same bytes on both gossip topics. A random `copy_number` makes the bytes
+        // unique. Votes are left unchanged: there are too many of them for every node to process a
+        // separate copy from every relaying node.
         if matches!(message.payload, Payload::Proposal { .. }) {
             message.copy_number = u64::from_le_bytes(random_bytes());
         }
@@ -293,7 +297,8 @@ impl EngineRunner {
         let head = self.chain.head();
         let driver = self.validator.driver();
 
-        // Include the previous epoch's validators, which may still be at that epoch's last block.
+        // Include the previous epoch's validators: a lagging one may still be voting on that
+        // epoch's last block.
         let validator_sets = std::iter::once(&head.validators).chain(&head.previous_validators);
         let members = validator_sets.flat_map(|set| set.members());
         let highest_votes = members.filter_map(|member| {

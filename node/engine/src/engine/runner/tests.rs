@@ -36,7 +36,7 @@ fn meet(starts: &[RegistryStart]) -> Directive {
 }
 
 #[tokio::test]
-async fn a_registry_accepted_before_the_replay_fences_others_and_gets_no_recovery_state() {
+async fn a_node_that_accepts_a_registry_before_consensus_starts_refuses_another_after_a_restart() {
     let mut bench = Bench::new().await;
     for (start, refusal) in [(start(), None), (other_start(), Some("other_store"))] {
         let (reply, answer) = tokio::sync::oneshot::channel();
@@ -73,7 +73,7 @@ async fn directives_from_another_registry_or_with_a_lower_ballot_are_refused() {
     }
     let why = bench.refused(meet(&[other_start()])).await;
     assert_eq!(why, "other_store");
-    // A survey promises nothing; a seal does.
+    // Previewing a seal (`survey`) does not bind the node to its ballot, but sealing does.
     bench.obeyed(survey(ballot(9), OLD)).await;
     let answer = bench.obeyed(survey(ballot(3), OLD)).await;
     assert_eq!(
@@ -86,7 +86,7 @@ async fn directives_from_another_registry_or_with_a_lower_ballot_are_refused() {
         let why = bench.refused(order).await;
         assert_eq!(why, "ballot_below");
     }
-    // So it is after a restart.
+    // The node still refuses the lower ballot and the other registry after a restart.
     bench = Box::pin(bench.restarted()).await;
     let why = bench.refused(seal(ballot(2), OLD)).await;
     assert_eq!(why, "ballot_below");
@@ -97,10 +97,10 @@ async fn directives_from_another_registry_or_with_a_lower_ballot_are_refused() {
 }
 
 #[tokio::test]
-async fn a_seal_is_vetoed_shortly_after_startup_or_a_decided_block() {
+async fn a_node_refuses_to_stop_voting_for_a_recovery_just_after_startup_or_a_decided_block() {
     let mut bench = Bench::new().await;
     bench.obeyed(meet(&[start()])).await;
-    // Just started.
+    // A node that has just started refuses to seal.
     bench.runner.started_at = std::time::Instant::now();
     let survey_of =
         |answer: axolotl_common::registry_api::RecoveryAnswer| answer.seal_preview.unwrap();
@@ -109,7 +109,7 @@ async fn a_seal_is_vetoed_shortly_after_startup_or_a_decided_block() {
     let why = bench.refused(seal(ballot(1), OLD)).await;
     assert_eq!(why, "veto_settling");
     bench.settle();
-    // Votes decided a block.
+    // A node that has just seen votes decide a block refuses to seal.
     let decided = |bench: &mut Bench, at| {
         let status = &bench.runner.status;
         status.send_modify(|status| status.last_decided_at = at);
@@ -129,7 +129,7 @@ async fn a_seal_is_vetoed_shortly_after_startup_or_a_decided_block() {
     let answer = survey_of(bench.obeyed(survey(ballot(1), OLD)).await);
     assert_eq!(answer.veto, None);
     bench.obeyed(seal(ballot(1), OLD)).await;
-    // Once sealed it answers at once, whatever it sees.
+    // Once the node has sealed, even a newly decided block does not make it refuse.
     decided(&mut bench, Some(std::time::Instant::now()));
     let answer = bench.obeyed(seal(ballot(2), OLD)).await;
     assert_eq!(answer.statement.unwrap().statement.ballot, ballot(2));
@@ -138,10 +138,10 @@ async fn a_seal_is_vetoed_shortly_after_startup_or_a_decided_block() {
 }
 
 #[tokio::test]
-async fn a_sealed_node_stays_sealed_and_does_not_vote_after_a_restart() {
+async fn a_node_that_promised_to_stop_voting_in_an_epoch_keeps_the_promise_after_a_restart() {
     let mut bench = Bench::new().await;
     bench.obeyed(meet(&[start()])).await;
-    // The process ends between promise and seal: nothing is sealed.
+    // If the node restarts after promising a ballot but before sealing, the epoch is not sealed.
     let promised = bench.runner.promises.get().promise(&ballot(1)).unwrap();
     bench
         .runner
@@ -161,7 +161,7 @@ async fn a_sealed_node_stays_sealed_and_does_not_vote_after_a_restart() {
         (Some(OLD), OLD)
     );
     assert_eq!(bench.book().sealed_epoch, Some(OLD));
-    // After the seal: it is known at once, also where a veto would stand against a new one.
+    // After a restart the node reports its seal at once, although it is too soon for a new seal.
     bench = Box::pin(bench.restarted()).await;
     bench.runner.started_at = std::time::Instant::now();
     assert_eq!(bench.runner.validator.driver().sealed_epoch(), Some(OLD));
@@ -179,21 +179,21 @@ async fn a_sealed_node_stays_sealed_and_does_not_vote_after_a_restart() {
 }
 
 #[tokio::test]
-async fn a_node_with_a_wrong_volume_damaged_log_or_lost_seal_refuses_to_seal() {
-    // Another volume than the genesis names.
+async fn a_node_with_the_wrong_disk_or_a_damaged_or_rolled_back_log_refuses_to_join_a_recovery() {
+    // The node runs on a different volume from the one that the genesis names for it.
     let mut bench = Bench::with_volume(VolumeId([77; 16])).await;
     bench.obeyed(meet(&[start()])).await;
     for order in [survey(ballot(1), OLD), seal(ballot(1), OLD)] {
         let why = bench.refused(order).await;
         assert_eq!(why, "unfit_other_volume");
     }
-    // A log that is damaged, or a chain that contradicts a record.
+    // The node's consensus log is damaged.
     let mut bench = Bench::new().await;
     bench.obeyed(meet(&[start()])).await;
     bench.runner.volume_unfitness = Some(Unfitness::DamagedLog);
     let why = bench.refused(seal(ballot(1), OLD)).await;
     assert_eq!(why, "unfit_damaged_log");
-    // A seal that others know of only.
+    // A peer shows the node a seal that the node signed, but that its own log lacks.
     let mut bench = Bench::new().await;
     bench.obeyed(meet(&[start()])).await;
     let note = bench.own_seal_note(OLD);
@@ -206,7 +206,7 @@ async fn a_node_with_a_wrong_volume_damaged_log_or_lost_seal_refuses_to_seal() {
 }
 
 #[tokio::test]
-async fn a_node_that_sees_an_unknown_vote_by_its_own_key_is_unfit_even_after_a_restart() {
+async fn a_node_that_sees_its_own_vote_missing_from_its_log_stops_voting_even_after_a_restart() {
     let mut bench = Bench::new().await;
     for peer in [2, 3] {
         let (from, vote) = (key(peer).public(), None);
@@ -233,7 +233,7 @@ async fn a_node_that_sees_an_unknown_vote_by_its_own_key_is_unfit_even_after_a_r
 }
 
 #[tokio::test]
-async fn a_recovery_without_a_locked_block_seals_stages_and_activates_the_new_epoch() {
+async fn a_recovery_from_quorum_loss_with_no_locked_block_starts_a_new_epoch_at_the_same_height() {
     let mut bench = Bench::new().await;
     bench.obeyed(meet(&[start()])).await;
     let own = *bench.obeyed(seal(ballot(1), OLD)).await.statement.unwrap();
@@ -251,7 +251,7 @@ async fn a_recovery_without_a_locked_block_seals_stages_and_activates_the_new_ep
     assert_eq!(acknowledgement.ballot, ballot(2));
     assert_eq!(answer.staged.as_ref().unwrap().draft.as_ref(), &draft);
     assert_eq!(answer.promised_ballot, Some(ballot(2)));
-    // What is staged is there after a restart, and says who is sealed.
+    // The stored draft survives a restart, and tells the node which validators have sealed.
     bench = Box::pin(bench.restarted()).await;
     let answer = bench.obeyed(meet(&[start()])).await;
     assert_eq!(answer.staged.unwrap().ballot, ballot(2));
@@ -313,7 +313,7 @@ async fn a_recovery_without_a_locked_block_seals_stages_and_activates_the_new_ep
         assert!(said.statement.is_none() && said.seal_preview.is_none());
     }
     assert!(bench.book().seal_notes.contains_key(&bench.key.public()));
-    // And after a restart.
+    // The new epoch is still in force after a restart.
     bench = Box::pin(bench.restarted()).await;
     assert_eq!(bench.runner.validator.driver().epoch(), Some(Epoch(1)));
     let answer = bench.obeyed(meet(&[start()])).await;
@@ -322,7 +322,7 @@ async fn a_recovery_without_a_locked_block_seals_stages_and_activates_the_new_ep
 }
 
 #[tokio::test]
-async fn a_locked_block_is_adopted_by_its_holder_and_by_a_learner_that_fetches_it() {
+async fn a_recovery_finalises_a_locked_block_on_the_node_that_has_it_and_on_one_that_fetches_it() {
     let mut bench = Bench::new().await;
     let hash = bench.lock().await;
     bench.obeyed(meet(&[start()])).await;
@@ -330,7 +330,7 @@ async fn a_locked_block_is_adopted_by_its_holder_and_by_a_learner_that_fetches_i
     let lock = own.statement.lock.clone().unwrap();
     assert_eq!((lock.block(), lock.round()), (hash, Round(0)));
     let bytes = bench.runner.locked_block(hash).unwrap();
-    // The holder gives it after a restart as well.
+    // The node that is locked on the block still serves it after a restart.
     bench = Box::pin(bench.restarted()).await;
     assert_eq!(bench.runner.locked_block(hash), Some(bytes.clone()));
     assert_eq!(bench.runner.locked_block(Hash([1; 32])), None);
@@ -342,7 +342,7 @@ async fn a_locked_block_is_adopted_by_its_holder_and_by_a_learner_that_fetches_i
         adopted_block_holders: vec![bench.key.public()],
     };
 
-    // A learner asks its peers; as long as none answers it says so.
+    // A non-voting node asks its peers for the block, and refuses the draft until one supplies it.
     let mut learner = bench.learner().await;
     learner.obeyed(meet(&[start()])).await;
     let why = learner.refused(stage.clone()).await;
@@ -388,12 +388,12 @@ async fn a_locked_block_is_adopted_by_its_holder_and_by_a_learner_that_fetches_i
 }
 
 #[tokio::test]
-async fn a_record_that_contradicts_the_chain_ends_the_engine_and_marks_the_node_unfit() {
+async fn an_epoch_record_that_contradicts_the_chain_stops_the_engine_and_disables_voting() {
     let mut bench = Bench::new().await;
     let statements = [2, 3].map(|seed| bench.statement_of(seed, ballot(1)));
     let draft = bench.draft(ballot(1), &statements, None);
     let record = bench.sign(&draft, ballot(1), &[2, 3, 5]);
-    // The record's base is block 0, and votes have decided block 1.
+    // The record continues the chain from block 0, but votes have already decided block 1.
     bench.decide().await;
     let ended = bench.ended(Directive::EpochRecord { record }).await;
     assert!(matches!(ended, EngineError::Conflict(_)), "{ended}");
@@ -409,7 +409,7 @@ async fn a_record_that_contradicts_the_chain_ends_the_engine_and_marks_the_node_
 }
 
 #[tokio::test]
-async fn a_conflict_reported_by_the_worker_is_stored_and_ends_the_engine() {
+async fn a_fork_found_by_the_block_worker_is_recorded_on_disk_and_stops_the_engine() {
     let mut bench = Bench::new().await;
     let two_blocks = ChainConflict::DecidedByEndedEpoch {
         block: Hash([1; 32]),
@@ -433,7 +433,7 @@ async fn a_conflict_reported_by_the_worker_is_stored_and_ends_the_engine() {
 }
 
 #[tokio::test]
-async fn peers_learn_of_a_record_when_they_connect() {
+async fn a_peer_that_missed_an_epoch_change_is_sent_the_epoch_record_when_it_connects() {
     let mut bench = Bench::new().await;
     let mut zombie = bench.learner().await;
     let statements = [2, 3].map(|seed| bench.statement_of(seed, ballot(1)));
@@ -450,14 +450,14 @@ async fn peers_learn_of_a_record_when_they_connect() {
     .await;
     bench.timers = true;
     zombie.connect(&bench).await;
-    // It receives the record from the peer only.
+    // The second node gets no directive, so it can learn the record only from its peer.
     let sent_at = std::time::Instant::now();
     while zombie.runner.validator.driver().epoch() != Some(Epoch(1)) {
         assert!(sent_at.elapsed().as_secs() < 20, "the record did not come");
         bench.turn().await;
         zombie.turn().await;
     }
-    // Nobody lacks the record any more: it is not sent again.
+    // Wait until every peer reports the new epoch, after which the record is no longer resent.
     wait("its status", &mut bench, |b| {
         b.runner.network.peers().iter().all(|peer| {
             let status = peer.status.as_ref();
@@ -486,7 +486,7 @@ async fn a_validator_that_signs_two_conflicting_precommits_is_reported() {
 }
 
 #[tokio::test]
-async fn a_second_record_for_the_same_epoch_is_refused_and_the_authority_is_reported() {
+async fn a_second_record_for_the_same_epoch_is_refused_and_its_signer_is_reported() {
     let mut bench = Bench::new().await;
     let statements = [2, 3].map(|seed| bench.statement_of(seed, ballot(1)));
     let [first, second] = [1, 2].map(|attempt| {
@@ -545,7 +545,7 @@ async fn consensus_does_not_start_while_the_consensus_log_is_ahead_of_the_chain(
 }
 
 #[tokio::test]
-async fn a_restarted_node_answers_the_amnesia_check_from_its_log() {
+async fn a_restarted_node_still_reports_the_highest_vote_it_received_from_each_validator() {
     let mut bench = Bench::new().await;
     bench.decide().await;
     let before = bench.book().highest_votes.clone();

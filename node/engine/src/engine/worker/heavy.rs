@@ -90,8 +90,9 @@ impl HeavyBlockBuilder {
         };
         let built = chain.build(attributes, &mut source, &limit)?;
 
-        // Other heavy transactions must wait out the pause that follows a heavy block. The txpool
-        // must not count the empty blocks of that pause against them.
+        // After a block with one very slow ("heavy") transaction, consensus allows no other such
+        // block for a while. Tell the txpool, or it would take the empty blocks of that pause as a
+        // sign that the waiting transactions can never be included.
         let was_executed = source.is_interrupted || !built.block.transactions.is_empty();
         if was_executed {
             txpool.excuse_empty_blocks(MAX_HEAVY_PAUSE);
@@ -123,7 +124,8 @@ impl HeavyBlockBuilder {
             self.cpu_time_used.insert(hash, cpu_time_used);
         }
 
-        // Before the round is over, nothing but the transaction's own limits can interrupt it.
+        // If the round is still running, neither its deadline nor a cancellation interrupted the
+        // transaction. So the transaction must have exceeded its own execution limits.
         let has_hit_own_limit = !limit.is_round_over();
         if has_hit_own_limit || cpu_time_used >= self.cpu_time_limit {
             txpool.set_aside(&hash);

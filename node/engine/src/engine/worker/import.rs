@@ -137,8 +137,9 @@ impl BlockWorker {
         let height = sync_block.height();
         let chain = self.chain.clone();
 
-        // The authority's key may be stolen. So once this process has seen votes decide a block, it
-        // does not abandon that live chain for a restart which only the authority vouches for.
+        // A restart record replaces the validators. If it needs only the signature of the authority
+        // (the key that signs validator sets), a thief of that key could take over the chain. So
+        // refuse such a record once this process has seen the validators decide a block.
         let abandons_live_chain =
             |record| self.has_decided_by_votes && self.is_restart_by_authority_alone(record);
         if height == self.next_height() && sync_block.records.iter().any(abandons_live_chain) {
@@ -151,7 +152,7 @@ impl BlockWorker {
             block: sync_block.block.clone(),
             proof: sync_block.proof.clone(),
         };
-        // Consensus may have executed the same block already.
+        // Reuse the cached result if this node has already executed the block as a proposal.
         let execute = |hash: &B256| match self.take_cached(hash) {
             Some(cached) => Ok(Ok(cached.executed)),
             None => self.decode_and_execute(&raw.block, &Unlimited),

@@ -82,7 +82,8 @@ impl TimeLimit for CheckLimit {
             Some(deadline) if self.is_limited() => {
                 Some(deadline.saturating_duration_since(Instant::now()))
             }
-            // With `None` the EVM would stop asking, and could no longer be cancelled.
+            // No deadline applies, but do not return `None`: the EVM would stop polling this limit,
+            // and would miss a later cancellation.
             _ => Some(Duration::MAX),
         }
     }
@@ -232,8 +233,9 @@ impl TxSource for BudgetedTxSource<'_> {
             let tx = self.candidates.next()?;
             self.transaction_started_at = now;
 
-            // Keep the rest of the budget for quick transactions, or a few slow ones could leave
-            // every block empty.
+            // Once transactions that timed out have wasted half of the block's time budget, take
+            // only those with a low gas limit. Otherwise a few slow ones could leave every block
+            // empty.
             let has_wasted_full_slice = self.interrupted_time >= self.full_slice();
             if has_wasted_full_slice && tx.gas_limit() > MAX_QUICK_TRANSACTION_GAS {
                 self.candidates.skip_sender(&tx, &SkipReason::Time);
@@ -257,7 +259,8 @@ impl TxSource for BudgetedTxSource<'_> {
     }
 
     fn closed(&mut self, preview: &Block) {
-        // Each transaction counts as one more key, for the tries of transactions and receipts.
+        // Estimate the work of computing the block's roots, in trie keys: the changed accounts and
+        // storage slots, plus one key per transaction for the transaction and receipt tries.
         let key_count = self.limit.changed_state_keys.get() as usize + preview.transactions.len();
         (self.on_block_closed)(preview, key_count);
     }
@@ -269,9 +272,9 @@ impl TxSource for BudgetedTxSource<'_> {
             return;
         }
 
-        // A transaction is not to blame if the block's budget was small, or little of it was left.
-        // Judge by the time that the transaction was given, not by the time that it used: a
-        // precompile that cannot finish within the slice is not even started.
+        // Count the transaction as too slow only if it was given enough time, which is not so if
+        // the block's time budget was small or nearly used up. Compare the time given, not the time
+        // used: the EVM does not even start a precompile that cannot finish in time.
         let had_fair_attempt =
             self.is_budget_fair && self.transaction_time_slice >= self.full_slice();
         if had_fair_attempt {

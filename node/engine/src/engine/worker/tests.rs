@@ -252,7 +252,7 @@ fn a_block_an_hour_ahead_of_the_clock_is_accepted_only_with_a_quorum() {
         }) => {}
         _ => panic!("it was not put off"),
     }
-    // With a quorum behind it, its time stamp is not checked.
+    // Once a quorum supports the block (no deadline), its timestamp is not checked.
     assert!(world.answers.try_recv().is_err(), "one answer");
     let unlimited = CheckLimit {
         control: Arc::default(),
@@ -269,7 +269,7 @@ fn a_block_an_hour_ahead_of_the_clock_is_accepted_only_with_a_quorum() {
             ..
         })
     ));
-    // What a quorum decided all the same is final, and the chain goes on above it.
+    // Decided blocks are final despite their future timestamps, and the next block builds on them.
     assert_eq!(world.apply(&blocks).ok(), Some(Height(4)));
     assert!(world.build(Height(5)).is_ok());
     let built = std::iter::from_fn(|| world.answers.try_recv().ok()).find_map(|done| match done {
@@ -287,7 +287,7 @@ fn a_block_an_hour_ahead_of_the_clock_is_accepted_only_with_a_quorum() {
 }
 
 #[test]
-fn a_child_of_a_head_in_the_future_may_have_its_timestamp_but_no_later_one() {
+fn if_the_head_is_dated_in_the_future_the_next_block_may_repeat_but_not_exceed_its_timestamp() {
     let far = unix_now_s() + 3_600;
     let mut world = world_at(far);
     let dir = tempfile::tempdir().unwrap();
@@ -344,7 +344,7 @@ impl World {
 }
 
 #[test]
-fn a_preview_on_the_tip_caches_the_finished_block_and_sends_no_verdict() {
+fn a_block_sent_ahead_of_its_proposal_is_executed_and_cached_but_not_reported_to_consensus() {
     let mut world = world();
     world.preview(1);
     assert!(world.worker.execution_cache.is_empty(), "not on the tip");
@@ -360,14 +360,14 @@ fn a_preview_on_the_tip_caches_the_finished_block_and_sends_no_verdict() {
 }
 
 #[test]
-fn a_preview_an_hour_ahead_of_the_clock_is_not_executed() {
+fn a_block_sent_before_its_proposal_is_not_executed_if_dated_an_hour_in_the_future() {
     let mut world = world_at(unix_now_s() + 3_600);
     world.preview(0);
     assert!(world.worker.execution_cache.is_empty());
 }
 
 #[test]
-fn a_block_that_cannot_be_stored_gets_no_prevote_without_a_quorum() {
+fn a_block_whose_receipts_are_too_large_to_store_gets_no_prevote_unless_a_quorum_supports_it() {
     let mut world = world();
     let mut old = world.worker.chain.spec().genesis.value().clone();
     old["axolotl"] = serde_json::json!({ "validators": old["axolotl"]["validators"] });
@@ -392,7 +392,8 @@ fn a_block_that_cannot_be_stored_gets_no_prevote_without_a_quorum() {
     else {
         panic!("no block was built");
     };
-    // The room for receipts, less 96 bytes for one receipt and 32 for the frame of its log.
+    // The largest log data that fits: the size limit for a block's receipts, minus 96 bytes for the
+    // receipt and 32 bytes of overhead for its log.
     let most = 62_914_466 - 96 - 32;
     let limited = Some(Instant::now() + Duration::from_secs(60));
     for (data, deadline, expected) in [

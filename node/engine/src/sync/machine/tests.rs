@@ -156,7 +156,7 @@ fn a_partial_answer_is_applied_and_the_remaining_blocks_are_requested() {
 }
 
 #[test]
-fn a_peer_that_lacks_the_blocks_it_reported_is_charged_and_put_in_backoff() {
+fn a_peer_that_lacks_the_blocks_it_reported_is_penalised_and_put_in_backoff() {
     let (mut state, id) = asked(100);
     let actions = state.step(ms(0), SyncInput::Answer(id, Vec::new()));
     assert_eq!(
@@ -175,7 +175,7 @@ fn a_peer_that_lacks_the_blocks_it_reported_is_charged_and_put_in_backoff() {
 }
 
 #[test]
-fn an_answer_with_wrong_heights_is_discarded_and_its_peer_is_charged() {
+fn an_answer_with_wrong_heights_is_discarded_and_its_sender_is_penalised() {
     for wrong in [
         blocks(2..=101),
         blocks(1..=101),
@@ -231,7 +231,7 @@ fn the_request_to_a_disconnected_peer_is_sent_to_another_peer() {
 }
 
 #[test]
-fn an_invalid_block_is_charged_to_its_sender_and_requested_from_another_peer() {
+fn the_sender_of_an_invalid_block_is_penalised_and_another_peer_is_asked_for_the_block() {
     let (mut state, id) = asked(100);
     state.step(ms(0), SyncInput::Answer(id, blocks(1..=100)));
     state.step(ms(0), status(peer(2), Height(100)));

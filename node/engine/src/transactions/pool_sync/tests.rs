@@ -3,7 +3,7 @@ use alloy_primitives::hex;
 use super::*;
 
 #[test]
-fn the_encoding_of_a_page_is_pinned() {
+fn the_wire_encoding_of_a_page_of_pool_transactions_does_not_change() {
     let cursor = PoolPageCursor {
         sender: [0x11; 20],
         nonce: 2,

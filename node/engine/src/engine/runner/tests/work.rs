@@ -13,7 +13,7 @@ use crate::{
 };
 
 #[tokio::test]
-async fn a_transaction_that_waits_for_a_lower_base_fee_counts_as_pending_work() {
+async fn a_transaction_priced_below_the_base_fee_still_makes_the_node_want_a_block() {
     let mut bench = Bench::with_base_fee(50_000_000_000).await;
     let runner = &mut bench.runner;
     runner.update_pending_work().await.unwrap();

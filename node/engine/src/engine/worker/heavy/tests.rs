@@ -6,7 +6,7 @@ use super::*;
 use crate::test_chain::{Call, spec, validator};
 
 #[test]
-fn a_heavy_transaction_is_set_aside_for_its_own_cost_but_not_for_a_slow_machine() {
+fn a_transaction_is_dropped_for_using_too_much_cpu_time_but_kept_if_only_the_machine_is_slow() {
     let (none, ample) = (Duration::ZERO, Duration::from_secs(600));
     let (at_cap, above_cap) = (TRANSACTION_GAS_CAP, TRANSACTION_GAS_CAP + 1);
     for (what, gas, timeout, cpu_time, is_included, is_kept) in [

@@ -109,7 +109,8 @@ fn a_new_node_syncs_across_epochs_that_began_with_a_recovery() {
         [0, 0, 0, 2, 0, 0, 0, 1, 0]
     );
     assert!(blocks[6].proof.record().is_some());
-    // All at once, one by one, and cut in two at every height, with a restart in between.
+    // Split the blocks into two batches at every height, and restart the node between the batches.
+    // The extreme cuts apply the blocks one by one, and all at once.
     for cut in 0..=blocks.len() {
         let place = dir.path().join(format!("joiner{cut}"));
         let (mut worker, _answers) = joiner(&place);
@@ -151,7 +152,8 @@ fn after_state_sync_the_txpool_drops_transactions_that_have_become_stale() {
     grow_by(&peer, 20, &[1, 2, 3]);
     peer.close().unwrap();
     let (mut worker, _answers) = joiner(&dir.path().join("joiner"));
-    // It waits for others of its sender, so that no block shows by itself that it is stale.
+    // This transaction is behind a nonce gap, so only rereading its sender's account can show that
+    // it has become stale.
     let waiting = block_txs(6).remove(0);
     let genesis = worker.chain.state(Height(0)).unwrap();
     let sender = sender_state(&worker.chain.next_params(), &*genesis, waiting.sender());
@@ -188,7 +190,7 @@ fn after_state_sync_the_txpool_drops_transactions_that_have_become_stale() {
 type Spoil = fn(&mut SyncBlock);
 
 #[test]
-fn an_invalid_record_from_sync_is_blamed_on_the_peer_and_an_honest_peer_can_continue() {
+fn an_invalid_epoch_record_is_blamed_on_its_sender_and_sync_continues_from_an_honest_peer() {
     let dir = tempfile::tempdir().unwrap();
     let chain = eventful(&dir.path().join("chain"));
     let blocks = sync_blocks(&chain, 1);
@@ -257,7 +259,7 @@ fn an_invalid_record_from_sync_is_blamed_on_the_peer_and_an_honest_peer_can_cont
 }
 
 #[test]
-fn an_activated_record_is_reported_as_a_new_head_and_a_contradicting_block_is_fatal() {
+fn a_recovery_reports_the_new_epoch_once_and_a_block_decided_by_the_old_epoch_is_fatal() {
     let dir = tempfile::tempdir().unwrap();
     let (mut worker, mut answers) = joiner(dir.path());
     grow_by(&worker.chain, 3, &[1, 2, 3]);
@@ -286,7 +288,7 @@ fn an_activated_record_is_reported_as_a_new_head_and_a_contradicting_block_is_fa
             Err(_) => assert!(known),
         }
     }
-    // A block of the epoch that was lost, decided after all, is a fork.
+    // If the replaced epoch decides a block after all, the chain has forked.
     let other = tempfile::tempdir().unwrap();
     let old = open_four(other.path(), StorageOptions::default());
     grow_by(&old, 3, &[1, 2, 3]);
@@ -298,7 +300,7 @@ fn an_activated_record_is_reported_as_a_new_head_and_a_contradicting_block_is_fa
         EngineError::Conflict(ChainConflict::DecidedByEndedEpoch { .. })
     );
     assert!(is_fork, "{fatal}");
-    // So is a record whose base lies below what is final here.
+    // A record that continues from a block below this node's last final block is a fork too.
     grow_by(&old, 4, &[1, 2, 3]);
     let mut against = worker_of(old);
     let (reply, _answer) = oneshot::channel();
@@ -319,7 +321,7 @@ fn worker_of(chain: Chain) -> BlockWorker {
 }
 
 #[test]
-fn a_staged_draft_is_not_replaced_under_a_lower_ballot() {
+fn a_stored_recovery_draft_is_not_replaced_by_one_with_a_lower_ballot_number() {
     let dir = tempfile::tempdir().unwrap();
     let (mut worker, _answers) = joiner(dir.path());
     grow_by(&worker.chain, 3, &[1, 2, 3]);

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn the_estimate_settles_at_the_measured_cost_within_its_bounds() {
+fn the_state_root_time_estimate_converges_to_the_measured_time_within_its_bounds() {
     for (measured, expected) in [(1, 20), (45, 45), (5_000, 80)] {
         let mut cost = StateRootTimePerKey::default();
         for _ in 0..20 {
@@ -12,7 +12,7 @@ fn the_estimate_settles_at_the_measured_cost_within_its_bounds() {
 }
 
 #[test]
-fn one_slow_block_raises_the_estimate_slightly_and_many_raise_it_to_near_its_maximum() {
+fn one_slow_block_raises_the_state_root_time_estimate_slightly_and_many_to_near_its_maximum() {
     let (us, stall) = (Duration::from_micros, Duration::from_secs(5));
     let mut cost = StateRootTimePerKey(us(40));
     cost.record(MIN_SAMPLE_KEYS - 1, stall);
