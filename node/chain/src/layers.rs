@@ -213,12 +213,14 @@ impl LayeredState {
     pub(super) fn refresh_base(&self, base: Base) {
         let mut stack = self.write();
 
-        // The view shows a checkpoint that was written meanwhile, whose writer will install it.
+        // The heights differ if a checkpoint was written in the meantime. Do nothing then: the
+        // thread that wrote that checkpoint will replace the base itself.
         if stack.base().height() != base.height() {
             return;
         }
 
-        // If the store was empty, it may hold the genesis state now, and the cache would be stale.
+        // An empty store may have been filled with the genesis state since. The trie cache would
+        // still describe the empty state, so start a new cache in that case.
         let new_base = if stack.base().leaves() == 0 {
             CachedCheckpointState::new(base, self.trie_cache_bytes)
         } else {
@@ -312,7 +314,8 @@ impl LayeredState {
         stack.old_branches_bytes += old_branches.size_bytes;
         stack.old_branches.push_back(old_branches);
 
-        // The branches that the tip replaced always stay, even if they alone exceed the limit.
+        // Evict the trie branches kept for the oldest blocks until the rest fit the memory limit.
+        // The newest block's entry always stays, even if it alone exceeds the limit.
         let mut evicted = Vec::new();
         while stack.old_branches_bytes > MAX_OLD_BRANCHES_BYTES && stack.old_branches.len() > 1 {
             if let Some(oldest) = stack.old_branches.pop_front() {
@@ -351,7 +354,8 @@ impl LayeredState {
         };
         let frozen = frozen.expect("a checkpoint is written of frozen changes");
 
-        // Update the trie cache without holding the lock, because that visits every changed key.
+        // Update the trie cache before taking the write lock: the update visits every changed key,
+        // and would block all readers for that long.
         let new_base = Arc::new(previous_base.advance_to(base, &frozen.diff));
 
         let mut stack = self.write();
@@ -532,7 +536,8 @@ impl FlatState for StateAt {
             return past.account(key);
         }
 
-        // The first later block that changed the account has recorded its value at this height.
+        // A reverse diff holds the values that a block overwrote. So the first block above this
+        // height that changed the account has the value that the account had at this height.
         for diff in stack.reverse_diffs_above(self.height)? {
             if let Some(account) = diff.accounts.get(key) {
                 return Ok(*account);

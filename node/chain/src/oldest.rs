@@ -19,9 +19,10 @@ pub(super) fn determine_oldest_block(
     layers: &LayeredState,
     checkpoint: Height,
 ) -> Result<(), StorageError> {
-    // Blocks are indexed from the checkpoint downwards without gaps, so a binary search finds the
-    // lowest. The log's own oldest block is probed first, because it is the usual answer. Damaged
-    // blocks count as held, so that they are repaired.
+    // The state store indexes blocks from the checkpoint downwards without gaps, so a binary search
+    // finds the lowest indexed block. Probe the log's oldest block first, because it is the usual
+    // answer. A damaged block has no hash to look up. Treat it as indexed, so that it stays within
+    // the node's range of blocks and gets repaired.
     let mut undecided = block_log.oldest().0..checkpoint.0;
     let mut probe = undecided.start;
     while !undecided.is_empty() {

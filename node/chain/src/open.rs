@@ -101,7 +101,8 @@ pub(super) fn open(
         store_path = set_store_aside(store_path, Replaced::Legacy, options.access)?;
     }
 
-    // During a migration, do not wait for state sync: the peers are migrating too.
+    // While migrating from the legacy store format, always rebuild the state from the block log.
+    // State sync is no alternative then, because the peers are migrating their stores too.
     if Replaced::Legacy.path(&store_path).exists() {
         options.min_blocks_for_state_sync = None;
     }
@@ -202,8 +203,8 @@ fn open_with_store(
     let (stored_checkpoint, base) = store.base()?;
     let is_new_store = stored_checkpoint.is_none();
 
-    // An interrupted load of the genesis accounts is not continued: the accounts that are already
-    // in the store may have come from another genesis document.
+    // A store with saved progress but no checkpoint was interrupted while loading the genesis
+    // accounts. Start over, because the accounts in it may come from another genesis document.
     if is_new_store && store.copy_progress()?.is_some() {
         return Err(OpenFailure::NeedsRebuild(UnusableStore::PartialGenesis));
     }
@@ -237,7 +238,8 @@ fn open_with_store(
     let lacks_state =
         is_new_store && should_await_state_sync(genesis, &options, spec.origin(), &block_log);
     let base = if is_new_store && !lacks_state {
-        // Release the view before writing: the store cannot reuse pages that a view refers to.
+        // Drop the read-only view of the store before writing. The store cannot reuse pages that an
+        // open view refers to, so its file would grow.
         drop(base);
         write_genesis(&store, &options.access.scratch_dir(dir), spec, genesis)?
     } else {
@@ -343,7 +345,8 @@ fn should_await_state_sync(
         return true;
     }
 
-    // State sync is preferred if the replay would take long, or would have to fetch blocks first.
+    // Prefer state sync to replaying the block log if the log is long, or lacks the chain's first
+    // blocks, which would have to be fetched from peers first.
     let Some(min_blocks) = options.min_blocks_for_state_sync else {
         return false;
     };
@@ -399,8 +402,9 @@ pub(super) fn build_state(
     shared.layers.refresh_base(base);
     shared.mark_state_present();
 
-    // The replay makes blocks visible, so they must be durable first. An attempt at state sync may
-    // have written blocks that begin epochs since the log was opened.
+    // Replayed blocks become visible to readers, so they must be on disk first. The log was synced
+    // when it was opened, but an unfinished state sync may have appended blocks since (those that
+    // begin epochs).
     shared.block_log.sync()?;
     replay(shared, &mut |_| {})?;
     shared.publish()
@@ -470,7 +474,8 @@ fn replay(
         };
         replay_block(shared, height, stored)?;
 
-        // The block may become the head at once, because the log was synced when it was opened.
+        // A block must be on disk before it becomes the visible head. A replayed block already is,
+        // because the log was synced when it was opened.
         activate_stored_records_and_set_head(shared)?;
         enable_compact_formats_if_allowed(shared)?;
 
@@ -546,20 +551,21 @@ fn replay_block(
         .proof
         .ok_or_else(|| replay_error(ReplayFault::NoProof))?;
 
-    // The reasons for failed transactions are logged after their block, so a crash may have lost
-    // those of the last block.
+    // A block's revert reasons are written to the log after the block itself. So a crash can leave
+    // the last block without them.
     let has_lost_failures = height == shared.logged_height_at_open
         && failures::are_missing(&stored.receipts)
         && shared.block_log.failures(height)?.is_none();
 
-    // Log the block again if its results are incomplete. Receipts are missing, for example, from
-    // the blocks that state sync stored while it followed the epochs.
+    // If receipts or revert reasons are missing, write the block again with the results just
+    // computed. State sync, for example, stores the blocks that begin epochs without receipts.
     if stored.receipts_lost || has_lost_failures {
         shared.log_executed_block(&executed, &proof)?;
         shared.block_log.sync()?;
     }
 
-    // A crash may have come after an adopted block was logged, but before its record was stored.
+    // If a recovery record finalised this block, that record is the block's proof. The block is
+    // written first, so a crash may have left the record out of the record store.
     if let Some(signed) = proof.record() {
         shared.record_store.lock().put_if_absent(signed)?;
     }
@@ -574,7 +580,8 @@ pub(super) fn resume_replay(shared: &SharedChainState) -> Result<bool, StorageEr
         return Ok(false);
     }
 
-    // After a forced recovery, the rest of the log may belong to an abandoned timeline.
+    // A forced recovery may have continued the chain with other blocks than those still in the log.
+    // So resume only if the next logged block is a child of the tip.
     let next_record = shared
         .block_log
         .read(old_tip.height().next())

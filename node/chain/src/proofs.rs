@@ -80,7 +80,8 @@ impl AccountProof {
         address: &Address,
         slots: &[U256],
     ) -> Result<Self, StateUnavailable> {
-        // This call only checks that the state is available: what it returns has no tries.
+        // Call this only to fail early if the state at `height` is unavailable. The state that it
+        // returns lacks the trie nodes that a proof needs.
         chain.state(height)?;
 
         let state = chain.shared.state_at(height.0);
@@ -97,7 +98,8 @@ impl StateAt {
         if self.has_branches() {
             let result = read(self);
 
-            // New blocks may have evicted the branches during the read. Then compute them instead.
+            // New blocks may have evicted this height's trie branches from memory during the read.
+            // If so, fall through and recompute the branches from the last checkpoint.
             let were_branches_evicted = result.is_err() && !self.has_branches();
             if !were_branches_evicted {
                 return Ok(result?);

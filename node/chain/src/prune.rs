@@ -42,7 +42,9 @@ pub fn prune_blocks(
 ) -> Result<(), StorageError> {
     chain.shared.ensure_not_failed()?;
 
-    // An epoch record travels in a block's requests. An unreadable block may have one too.
+    // Blocks that begin an epoch are never pruned. Such a block has an epoch record (a change of
+    // validators or rules) among its EIP-7685 requests, or as its finality proof. Keep an
+    // unreadable block too, because it might be one of them.
     let empty_requests_hash = Some(requests_hash(&[]));
     let may_begin_epoch = |block: &BlockRecord| {
         let may_carry_record = block
@@ -65,8 +67,9 @@ pub fn prune_blocks(
     let head = chain.head().height();
     let keep_from = lowest_height_to_keep(head, checkpoint, retained_blocks, lowest_needed);
 
-    // After state sync, the log may still hold earlier blocks below a gap. They do not count as
-    // held, so there is nothing to prune until the limit is above the oldest held block.
+    // After state sync, the log may still have older blocks below a gap, which `oldest_block` does
+    // not count. Pruning among those would hide the gap, so prune nothing until `keep_from` is
+    // above `oldest_block`.
     if keep_from <= chain.oldest_block() {
         return Ok(());
     }

@@ -75,8 +75,9 @@ impl BlockReader {
         };
 
         let is_small = match record.raw_senders().len() {
-            // A backfilled block may be stored without senders. Decoding it would recover every
-            // sender from its signature, so only a block without transactions counts as small.
+            // No stored senders means an empty block, or an old block fetched from a peer and
+            // stored without them. Decoding the latter would recover every sender from its
+            // signature, which is slow, so only the empty block counts as small.
             0 => !encoded_transactions(&record).is_ok_and(|transactions| !transactions.is_empty()),
             sender_count => sender_count <= MAX_SMALL_BLOCK_TRANSACTIONS,
         };
@@ -176,7 +177,8 @@ impl BlockReader {
                     return Ok(None);
                 };
 
-                // The reason for a failure is stored apart from the receipt.
+                // The encoded receipt does not say why a transaction failed: that is stored
+                // separately.
                 if !receipt.success {
                     receipt.failure = block.failure(index)?;
                 }

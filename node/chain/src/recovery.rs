@@ -155,7 +155,9 @@ impl RecoveryRecords<'_> {
         let tip_guard = self.shared.tip_lock.write();
         let tip = self.shared.tip();
 
-        // The staged block can serve only if it was staged for the same base block.
+        // A record may finalise ("adopt") a block. If the caller did not pass that block, use the
+        // one saved with the record's draft, provided that draft and record name the same block
+        // hash.
         let base_hash = record
             .handover
             .as_ref()
@@ -185,8 +187,9 @@ impl RecoveryRecords<'_> {
         let adopts_block = validated.adopted_block.is_some();
         match validated.adopted_block {
             Some(executed) => {
-                // Make the block durable before the record. After a crash, the record can be
-                // restored from the block's proof, but not the block from the record.
+                // Write the block to disk before the record. The block's finality proof is the
+                // record itself, so a crash between the two writes loses nothing. In the opposite
+                // order, a crash would leave a record whose block is missing.
                 let proof = FinalityProof::Record(Box::new((*signed).clone()));
                 self.shared.log_executed_block(&executed, &proof)?;
                 self.shared.block_log.sync().map_err(StorageError::from)?;
@@ -209,7 +212,7 @@ impl RecoveryRecords<'_> {
         self.shared.publish()?;
         self.shared.draft_store.lock().clear()?;
 
-        // Applying the adopted block has put it into the cache.
+        // If the record finalised a block, `apply` above has put that block into the cache.
         let adopted = if adopts_block {
             self.shared.block_cache.lock().get(record.base_height.0)
         } else {
@@ -271,7 +274,8 @@ impl AdoptedBlockExecution for AdoptedBlockExecutor<'_> {
     type Error = StorageError;
 
     fn hash(&self, block: &[u8]) -> Result<Hash, AdoptedBlockFault> {
-        // Apply only the size limit that holds at all heights. Execution checks the exact one.
+        // The block size limit can change with the height. Check only the upper bound for all
+        // heights here; executing the block checks the limit in force.
         let ceiling = self.shared.spec.block_bytes_ceiling();
         if block.len() > axolotl_ledger::params::max_encoded_bytes(ceiling) {
             return Err(AdoptedBlockFault::Size(block.len()));

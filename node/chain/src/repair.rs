@@ -166,9 +166,10 @@ impl BlockRepairs<'_> {
             .map_err(|why| refused(why.into()))?;
         let hash = block.hash();
 
-        // A block that the chain holds must be in the index. But state sync also logs the blocks
-        // that begin epochs, which are not indexed until backfill reaches them. For such a block
-        // the proof is enough.
+        // The replacement's hash must normally be in the state store's index, at this height. The
+        // exception is a block that was never indexed: state sync stores the blocks that begin
+        // epochs, and they are indexed only when the download of older blocks reaches them. For
+        // such a block a valid finality proof is enough.
         let indexed_height = self.chain.shared.layers.height_of(&hash)?;
         let is_expected = match indexed_height {
             Some(indexed_height) => indexed_height == height.0,
@@ -184,8 +185,10 @@ impl BlockRepairs<'_> {
             return Err(refused(RepairFault::OtherBody));
         }
 
-        // The first block after a recovery carries the record that names its validators. Use that
-        // record if the index vouches for the block, because the record's own file may be lost too.
+        // Find the validators that signed the block. The first block after a recovery contains the
+        // epoch record that lists them. Prefer that copy, because the record's own file may be lost
+        // too, but only if the index has confirmed the block's hash: otherwise a forged block could
+        // name its own signers.
         let is_indexed = indexed_height.is_some();
         let validators = match block.record() {
             Some(signed) if is_indexed && signed.record.kind.takes_effect_between_blocks() => {
@@ -209,7 +212,8 @@ impl BlockRepairs<'_> {
             }
         }
 
-        // The block is final but not indexed, so the chain cannot have held it.
+        // The block is final but missing from the index, so this node never had it, and its
+        // `oldest_block` is too low.
         if !is_indexed && height >= self.chain.oldest_block() {
             self.raise_oldest_block_above(height, hash)?;
         }
@@ -231,8 +235,9 @@ impl BlockRepairs<'_> {
     /// # Errors
     /// [`StorageError::Repair`] if the next block has another parent.
     fn raise_oldest_block_above(&self, height: Height, hash: B256) -> Result<(), StorageError> {
-        // If the child block is missing or damaged, the proof is enough, as for any block below the
-        // oldest one. Backfill compares the hashes later.
+        // Check the hash against the child's parent hash. If the child is missing or damaged, rely
+        // on the finality proof alone, as for any block below the oldest one. The download of older
+        // blocks (backfill) checks the parent hashes later.
         let child = match self.chain.block(height.next()) {
             Err(StorageError::Damaged { .. }) => None,
             read => read?,
@@ -265,8 +270,9 @@ impl BlockRepairs<'_> {
         // Keep pruning from dropping the damaged record while it is being replaced.
         let _oldest_guard = inner.oldest_block_lock.lock();
 
-        // If only the certificate was bad, the old record still has valid receipts. Keep them,
-        // because no other node may have them any more.
+        // The replacement may have come without receipts. If only the stored block's certificate
+        // was bad, its receipts are still valid. Reuse them, because no other node may have them
+        // any more.
         if receipts.is_none()
             && let Ok(Some(stored)) = inner.read_block(height)
             && !stored.receipts_lost
@@ -277,7 +283,8 @@ impl BlockRepairs<'_> {
         let marks = inner.block_log.marks();
         let this_block = BlockRanges::of(height, height);
         if let Some(receipts) = &receipts {
-            // A block that lacked its receipts was indexed without its logs.
+            // If the block was stored without receipts, its event logs are missing from the index
+            // that log searches use. Add them now.
             let logs = LogTerm::of_receipts(receipts.as_slice());
             if !logs.is_empty() && self.without_receipts().contains(height) {
                 inner.write_store(|store| store.add_logs(height.0, &logs))?;
@@ -286,8 +293,8 @@ impl BlockRepairs<'_> {
             marks.note_without_receipts(&this_block)?;
         }
 
-        // Hold the tip still, so that no checkpoint is taken between writing the record and
-        // updating the log's index.
+        // Lock the tip, so that no state checkpoint starts between appending the block to the log
+        // and updating the log's index.
         let _tip_guard = inner.tip_lock.read();
         inner.log_block(block, &replacement.block, proof, receipts.as_deref())?;
         inner.block_log.sync()?;
@@ -296,8 +303,8 @@ impl BlockRepairs<'_> {
             marks.note_with_receipts(&this_block)?;
         }
 
-        // Give the head its certificate back. Startup needs it to notice that the consensus log has
-        // lost its tail too.
+        // If the repaired block is the head, restore the head's certificate in memory. Startup
+        // needs that certificate to detect that the consensus log has also lost its last entries.
         let mut tip = inner.tip();
         if tip.head.height() == height {
             Arc::make_mut(&mut tip.head).certificate = proof.certificate().cloned();

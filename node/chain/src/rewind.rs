@@ -29,7 +29,8 @@ pub fn rewind_chain(chain: Chain, genesis: &GenesisState) -> Result<Chain, Stora
         .map(Height)
         .find(|height| shared.raw_block(*height).is_ok());
 
-    // A rollback needs the epochs up to that block, and how its state differs from the checkpoint.
+    // Rolling back to that block needs the validator sets up to it, and the diff between its state
+    // and the last checkpoint. If either is unavailable, replay from the genesis instead.
     let rollback = last_readable_height.and_then(|height| {
         let (_, diff) = shared
             .state_at(height.0)

@@ -65,15 +65,17 @@ impl BlockLogScrub {
         let was_reported_damaged = inner.damaged_heights.borrow().contains(&height);
         let record_bytes = match read {
             Ok(Some(record)) => {
-                // A reported block may have a valid checksum, and still be undecodable or have an
-                // invalid certificate. So it must pass the full check before it counts as intact.
+                // A block that was reported as damaged may have a valid checksum, yet be
+                // undecodable or have an invalid certificate. So decode and verify it before
+                // clearing the report.
                 let full_check = if was_reported_damaged {
                     self.decode_and_verify(&record)
                 } else {
                     Ok(())
                 };
 
-                // Earlier releases stored blocks without receipts, and did not mark them.
+                // Earlier releases stored some blocks without receipts and kept no list of them.
+                // Add such a block to the list, so that its receipts get repaired.
                 if height >= self.chain.oldest_block() && record.lacks_receipts() {
                     let marks = inner.block_log.marks();
                     marks.note_without_receipts(&BlockRanges::of(height, height))?;
@@ -83,7 +85,8 @@ impl BlockLogScrub {
                     .and_then(|()| self.restore_epoch_records(&record))
                     .map(|()| record.size())
             }
-            // The block was pruned or never fetched. If it was reported, it needs no repair now.
+            // The block was pruned or never fetched, so there is nothing to repair. Counting it as
+            // intact clears any earlier damage report.
             Ok(None) if height < self.chain.oldest_block() => Ok(0),
             Ok(None) => return Ok(BlockScrubOutcome::End),
             Err(error) => Err(error),
@@ -129,7 +132,8 @@ impl BlockLogScrub {
             inner.record_store.lock().put_if_absent(adopting_record)?;
         }
 
-        // A block carries a record as a request, so most blocks need not be decoded.
+        // An epoch record is one of a block's EIP-7685 requests. Most blocks have no requests, and
+        // so need not be decoded.
         if header.requests_hash == Some(self.empty_requests_hash) {
             return Ok(());
         }

@@ -216,15 +216,17 @@ impl ServedCheckpoints {
     ) -> Option<Arc<Base>> {
         self.expire(now);
 
-        // Restart the time limit for the new joiner. The chain holds the view of its newest
-        // checkpoint anyway, so serving it has cost nothing so far.
+        // If this checkpoint is already being served, restart its time limit for the new requester.
+        // The limit exists because an old view makes the store's file grow, but the chain keeps the
+        // view of its newest checkpoint open anyway.
         let height = Height(newest.height());
         if let Some(view) = self.find_view(height) {
             view.ttl_started_at = now;
             return Some(view.serve(requester, now));
         }
 
-        // An approved node may evict the oldest view that no other approved node is using.
+        // At the limit, only an approved node (a current or potential validator) is still served.
+        // It evicts the oldest checkpoint that no other approved node is downloading.
         if self.0.len() >= MAX_SERVED_CHECKPOINTS {
             if requester != StateSyncPriority::Approved {
                 return None;
@@ -284,7 +286,9 @@ pub fn serve_snapshot(
             start_checkpoint_if_epoch_has_ended(chain, target_block.as_ref())?;
             Ok(target_block.map(|block| SnapshotAnswer::Head(block.into())))
         }
+
         SnapshotRequest::Failures(_) => serve_from(chain, &chain.shared.layers.base(), request),
+
         SnapshotRequest::Epochs {
             target_height: head,
             ..
@@ -323,8 +327,8 @@ fn select_checkpoint(
     await_recent_checkpoint(chain)?;
     let newest = chain.shared.layers.base();
     if newest.height() == chain.origin().height().0 {
-        // There is no checkpoint above the genesis yet. Request one now, so that the joiner's next
-        // attempt need not wait for the first periodic checkpoint.
+        // There is no checkpoint above the genesis yet. Request one now, so that the syncing peer's
+        // next attempt need not wait for the first periodic checkpoint.
         chain.checkpoints().request(chain.head().height())?;
         return Ok(None);
     }
@@ -364,7 +368,8 @@ fn await_recent_checkpoint(chain: &Chain) -> Result<(), StorageError> {
         return Ok(());
     }
 
-    // Joiners can cause only one checkpoint per interval, so the height may be below the head.
+    // Syncing peers may trigger only one checkpoint per interval. If one already did, its height is
+    // used again, so `checkpoint_height` may be below the head.
     let head = chain.head().height();
     let started_at = Instant::now();
     let interval = chain.shared.options.checkpoint_interval;
@@ -433,7 +438,8 @@ pub(super) fn serve_from(
         }
 
         SnapshotRequest::Part { part, .. } => {
-            // Read at low priority, so that a busy machine slows down the joiner and not the chain.
+            // Read at low priority, so that on a busy machine the syncing peer waits, not
+            // consensus.
             let contents = at_low_priority(|| read_part(base, part, PartLimits::default()))??;
             Ok(contents.map(SnapshotAnswer::Part))
         }

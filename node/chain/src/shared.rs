@@ -201,8 +201,10 @@ impl SharedChainState {
             return Err(not_on_tip());
         }
 
-        // A recovery or forced record changes the epoch without changing the tip's hash. A block
-        // that lacks the record was executed before that, and belongs to the previous epoch.
+        // A recovery starts a new epoch without adding a block, so the parent hash check above
+        // cannot detect it. The first block after a recovery must contain the recovery's epoch
+        // record. A block without it was executed before the recovery, and belongs to the old
+        // epoch.
         if let Some(due_record) = &tip.record_awaiting_next_block {
             let carried_epoch = executed.block.record().map(|signed| signed.record.number);
             if carried_epoch != Some(due_record.record.number) {
@@ -309,12 +311,13 @@ impl SharedChainState {
     ) -> Result<(), StorageError> {
         let store = self.layers.store();
 
-        // The store allows one writer at a time, so a paced checkpoint would hold up this write.
+        // The store allows one writer at a time, and a background checkpoint pauses as it writes.
+        // Tell it to finish without pauses, or it would hold up this write.
         self.checkpointer.lock().stop_pacing();
         at_low_priority(|| write(&store))??;
 
-        // With this lock, a concurrent checkpoint has either installed its view of the store
-        // already, or takes that view later, with this write in it.
+        // Give readers a new view of the store that includes this write. The lock keeps a
+        // concurrent checkpoint from replacing that view with one that was taken before the write.
         let _view_order_guard = self.layers.lock_view_order();
         let (_, base) = store.base()?;
         self.layers.refresh_base(base);
@@ -337,8 +340,9 @@ impl SharedChainState {
         let store_path = self.dir.join(STATE_FILE);
         access.change(|| Replaced::Legacy.discard(&store_path))?;
 
-        // Keep an unusable store until the chain has continued. The log may have lost its tail too,
-        // and then that store is the only trace of the lost blocks.
+        // Keep a state store that was set aside as unusable until the chain has grown past the
+        // blocks found in the log at startup. The log may have lost its last blocks too, and then
+        // that store is the only evidence that they existed.
         if head_height > required_height {
             access.change(|| Replaced::Unusable.discard(&store_path))?;
             self.are_replaced_stores_deleted
@@ -399,7 +403,8 @@ impl SharedChainState {
             .lock()
             .at_base(height, MAX_RECORDS_AHEAD_BYTES)?;
 
-        // The peer still gets the records below, along with the blocks that begin epochs.
+        // Replacing the epoch records from below the block loses nothing: the peer receives those
+        // when it downloads the blocks that begin epochs.
         if let Some(block) = &mut block
             && !records_above.is_empty()
         {

@@ -332,7 +332,8 @@ fn transfer(
 
         let blocks = with_failures(batch, source.failures()?);
         block_sink.add(&blocks).map_err(|error| match error {
-            // A refused block is the fault of the source, not a failure of this node's storage.
+            // `Repair` means that a block failed verification. Report that as a bad snapshot, not
+            // as a failure of this node's storage.
             refusal @ StorageError::Repair { .. } => SnapshotFileError::Unproven(refusal.into()),
             error => error.into(),
         })?;

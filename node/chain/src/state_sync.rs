@@ -84,7 +84,8 @@ pub enum StateSyncFault {
 impl StateSyncFault {
     /// Returns whether the peer that gave the answer is at fault.
     pub fn is_peer_fault(&self) -> bool {
-        // An old epoch is no fault, because an honest peer's last checkpoint may be that old.
+        // Do not blame the peer for serving the state of an ended epoch: an honest peer's last
+        // checkpoint may be that old.
         !matches!(self, Self::Storage(_) | Self::OldEpoch { .. })
     }
 }
@@ -203,14 +204,16 @@ impl EpochWalk {
             });
         }
 
-        // If the target block begins an epoch, the walk may already have passed it.
+        // The block whose state is downloaded may itself begin an epoch. Add it to the list of such
+        // blocks, unless `follow` already has.
         if begins_epoch(&block.header, &raw.proof)
             && self.epoch_block_heights.last() != Some(&height)
         {
             self.epoch_block_heights.push(height);
         }
 
-        // A block without transactions has no receipts that the peer could have lost.
+        // `None` would mark the receipts as lost. For a block without transactions they are known
+        // anyway: the list is empty.
         let mut receipts = decode_verified_receipts(&block, encoded_receipts)?;
         if receipts.is_none() && block.transactions.is_empty() {
             receipts = Some(Vec::new());
@@ -334,7 +337,8 @@ impl StateSyncDownload {
         };
         let diff = self.download.accept(part, &has_code);
 
-        // Release the view before writing: the store cannot reuse pages that a view refers to.
+        // Drop the read-only view of the store before writing. The store cannot reuse pages that an
+        // open view refers to, so its file would grow.
         drop(store_view);
         self.writer.add(diff);
         if let Some(error) = read_error.take() {
@@ -448,17 +452,19 @@ impl StateSync<'_> {
     fn log_epoch_block(&self, raw: &RawBlock, block: &Block) -> Result<(), StateSyncFault> {
         let height = Height(block.header.number);
 
-        // Keep backfill and consensus from logging the same block between the read and the write
-        // below. The write would replace their record, which has receipts, with one that has none.
+        // Take both locks, so that neither consensus nor the download of older blocks can store
+        // this block between the read and the write below. The write would replace their copy,
+        // which has receipts, with one that has none.
         let _oldest_guard = self.shared.oldest_block_lock.lock();
         let _tip_guard = self.shared.tip_lock.read();
 
         let is_on_local_chain = height <= self.shared.tip().head.height();
         let logged = match self.shared.block_log.read(height) {
             Ok(logged) => logged,
-            // Leave a damaged block of the local chain to repair, which restores its receipts too.
+            // Do not overwrite a damaged block at or below the tip with this copy, which has no
+            // receipts. Block repair will restore the block together with its receipts.
             Err(BlockLogError::Damaged { .. }) if is_on_local_chain => return Ok(()),
-            // Above the tip, a damaged record counts as never written.
+            // A damaged block above the tip is treated as absent, and is written again below.
             Err(BlockLogError::Damaged { .. }) => None,
             Err(error) => return Err(StorageError::from(error).into()),
         };
@@ -513,8 +519,10 @@ impl StateSync<'_> {
         downloaded.save()?;
         let store = downloaded.writer.store();
 
-        // Keep the newest authority generation that either chain knows. This node's version of a
-        // record may be signed by a later authority than the peer's version.
+        // The authority is the key that signs epoch records, and its generation rises each time it
+        // is replaced. Keep the higher of the two chains' generations, so that a replaced key is
+        // not accepted again: this node's copy of a record may be signed by a later authority than
+        // the peer's copy.
         let new_tip = target_tip.with_min_generation(local_tip.head.authority_generation);
 
         // Make the target block durable before the checkpoint that refers to it.
@@ -524,7 +532,8 @@ impl StateSync<'_> {
         self.shared.block_log.sync_index()?;
         self.shared.block_log.set_oldest(height)?;
 
-        // Complete the download store with the upper trie nodes and the index entries.
+        // Add what the downloaded state still lacks: the top nodes of the trie, and the index
+        // entries for the target block and for the blocks that begin epochs.
         let mut final_batch = Pending::default();
         final_batch.add(downloaded.download.finish());
         final_batch.epochs = downloaded.walk.epoch_block_heights;
@@ -535,7 +544,8 @@ impl StateSync<'_> {
             final_batch.index_addresses(height.0, transactions);
         }
 
-        // Once this checkpoint is committed, the state counts as adopted even after a crash.
+        // This commit is the point of no return. After a crash, startup finds the checkpoint in the
+        // downloaded store and finishes the switch to that store.
         let log_position = self.shared.checkpoints().log_position(height);
         let checkpoint = new_tip.checkpoint(&self.shared.spec, log_position);
         store.commit(&final_batch, &checkpoint)?;
@@ -578,7 +588,9 @@ pub(super) fn finish_adoption(
             .is_ok_and(|(checkpoint, _)| checkpoint.is_some())
     };
 
-    // An unreadable download store is ignored here. The next state sync removes it.
+    // State sync commits a checkpoint to the downloaded store just before it renames the file, so a
+    // checkpoint there means that only the rename is left. Ignore an unreadable file: the next
+    // state sync removes it.
     let is_adopted =
         download_path.exists() && open_store(&download_path, options).is_ok_and(has_checkpoint);
     if is_adopted {

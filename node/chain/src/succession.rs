@@ -51,12 +51,12 @@ impl EpochHistory<'_> {
             return Ok(None);
         }
 
-        // The search for the successor also visits the record directly before it, and so finds the
-        // predecessor on the way.
+        // Start with the genesis record. The search below also visits the record directly before
+        // the successor, and updates `predecessor` as it goes.
         let mut predecessor = self.chain.spec().genesis.first_epoch_record();
 
-        // Epoch numbers grow with the height, so a binary search finds the lowest epoch block that
-        // has a later record.
+        // Epoch numbers grow with the height. So a binary search over the blocks that begin epochs
+        // finds the first one with a record for an epoch after `epoch`.
         let epoch_blocks = self.chain.shared.layers.epoch_blocks()?;
         let published_count = epoch_blocks.partition_point(|height| *height <= head.height().0);
         let mut candidates = &epoch_blocks[..published_count];
@@ -78,7 +78,8 @@ impl EpochHistory<'_> {
             }
         }
 
-        // The successor may be a recovery or forced record that no block carries yet.
+        // The next epoch may have begun with a recovery since the last block. No block contains its
+        // record yet, so look in the record store.
         if successor.is_none() {
             let above_head = self
                 .chain
@@ -98,7 +99,9 @@ impl EpochHistory<'_> {
             return Ok(None);
         };
 
-        // A planned epoch begins above the block that carries its record, any other above its base.
+        // Find the last block before the new epoch. For a planned change (one decided by
+        // consensus), that is the block containing the record. For a recovery, the record names the
+        // height.
         let height = if successor.signed.record.kind.is_planned() {
             successor.height
         } else {
@@ -129,7 +132,8 @@ impl EpochHistory<'_> {
         let spec = self.chain.spec();
         let shared = &self.chain.shared;
 
-        // If records took effect directly below this height, the last of them governs it.
+        // A recovery changes the validators between two blocks. If any took effect between the
+        // parent and this height, the last one's record lists the validators.
         let parent_height = Height(height.0.saturating_sub(1));
         let record_below = shared
             .record_store
@@ -140,8 +144,8 @@ impl EpochHistory<'_> {
             return Ok(validator_set_of(spec, &signed.record));
         }
 
-        // Otherwise the last epoch block below decides. A record that adopted that block succeeds
-        // any record that the block carries.
+        // Otherwise use the nearest lower block that began an epoch. If a recovery record finalised
+        // that block, it takes precedence, because it is newer than any record inside the block.
         let last_epoch_block = match self.epoch_blocks_below(height)?.pop() {
             Some(block_height) => self.chain.block(block_height)?,
             None => None,

@@ -124,7 +124,7 @@ fn a_reopened_chain_has_the_same_blocks_and_state() {
 }
 
 #[test]
-fn nothing_is_visible_before_it_is_published() {
+fn an_appended_block_is_invisible_to_readers_until_it_is_published() {
     let dir = tempfile::tempdir().unwrap();
     let chain = open(dir.path(), options(1));
     let mut heads = chain.subscribe();
@@ -362,7 +362,7 @@ fn appending_a_block_that_does_not_extend_the_tip_is_refused() {
 }
 
 #[test]
-fn a_planned_record_changes_the_validators_and_survives_reopening() {
+fn a_validator_change_in_a_block_takes_effect_and_survives_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let chain = open(dir.path(), options(NEVER));
     grow(&chain, 2);

@@ -147,8 +147,9 @@ impl CachedCheckpointState {
         let shared = Arc::clone(&self.shared);
         let generation = self.cache_generation + 1;
 
-        // No view has the new generation until this function returns. So all readers bypass the
-        // cache while it is only partly updated.
+        // A reader uses the cache only if its generation number matches the cache's, and none has
+        // the new number until this function returns. So raising it first makes all readers bypass
+        // the cache while the cache is only partly updated.
         *shared.cache_generation.write() = generation;
 
         for (key, account) in &diff.accounts {
@@ -203,8 +204,8 @@ impl CachedCheckpointState {
             return Ok(());
         }
 
-        // Collect at most one leaf more than a bucket holds. That is enough to notice that the
-        // range is too large to be cached.
+        // Only a range of at most `BUCKET_LEAVES` leaves is cached. Stop collecting after one more
+        // than that, which is enough to tell that the range is too large.
         let mut leaves = Vec::with_capacity(BUCKET_LEAVES as usize + 1);
         scan_store(&mut |key, value| {
             if fits_in_bucket(&leaves) {
@@ -306,7 +307,8 @@ impl FlatState for CachedCheckpointState {
     fn branch(&self, key: &BranchKey) -> Result<Option<Arc<Branch>>, StateError> {
         match self.get(key) {
             Some(CachedTrieNode::Branch(branch)) => return Ok(Some(branch)),
-            // A prefix whose leaves fit in a bucket has no branch.
+            // The leaves under this prefix are cached as a list, so there are at most
+            // `BUCKET_LEAVES` of them. No branch node is stored for a prefix with so few leaves.
             Some(CachedTrieNode::Accounts(_) | CachedTrieNode::Slots(_)) => return Ok(None),
             None => {}
         }

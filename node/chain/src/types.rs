@@ -98,7 +98,8 @@ impl StorageOptions {
         Self {
             block_cache_bytes: MAX_BLOCK_CACHE_BYTES
                 .min(MIN_BLOCK_CACHE_BYTES + extra_block_cache_bytes),
-            // While a checkpoint is written, up to three times this limit is in memory.
+            // Up to three times this limit can be in memory: the state changes that a checkpoint is
+            // writing, plus twice the limit in newer changes.
             max_overlay_bytes: MIN_OVERLAY_BYTES + unreserved_bytes / 8,
             trie_cache_bytes: MIN_TRIE_CACHE_BYTES + unreserved_bytes / 2,
             ..Self::default()
@@ -203,7 +204,8 @@ impl RawBlock {
     /// Returns the newest epoch that vouches for the block, assuming that its proof and records are
     /// valid. Nothing is verified here.
     pub fn vouching_epoch(&self, spec: &ChainSpec) -> Epoch {
-        // Ignore a record with too many members, which no validator would accept.
+        // If the block contains a record for the next epoch, that epoch's validators may count too.
+        // Ignore a record above `MAX_MEMBERS`, because no validator would accept it.
         match read_planned(&self.block) {
             Some(signed) if signed.record.members.len() <= MAX_MEMBERS => {
                 self.vouching_epoch_given(&validator_set_of(spec, &signed.record))
@@ -280,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_block_cache_grows_above_the_default_budget() {
+    fn the_block_cache_grows_only_once_the_memory_budget_exceeds_512_mib() {
         let mib =
             |budget: u64| StorageOptions::for_memory_budget(budget << 20).block_cache_bytes >> 20;
         assert_eq!(
@@ -290,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn the_overlay_grows_with_the_state_up_to_the_memory_budget() {
+    fn the_limit_on_unwritten_state_changes_grows_with_the_state_up_to_the_memory_budget() {
         let sizes = |budget_mib: u64, leaves| {
             let options = StorageOptions::for_memory_budget(budget_mib << 20);
             (

@@ -21,13 +21,15 @@ pub(super) fn build_paths<T, V: AsRef<[u8]>, const N: usize>(
     let keys = indexes.map(trie_key);
     let mut builder = HashBuilder::default().with_proof_retainer(ProofRetainer::new(keys.to_vec()));
 
-    // The builder needs leaves in the order of their keys, in which RLP puts index 0 after 127.
+    // `HashBuilder` needs the leaves sorted by key. The keys are RLP-encoded indexes, which sort as
+    // 1, ..., 127, 0, 128, ...
     for position in 0..items.len() {
         let index = adjust_index_for_rlp(position, items.len());
         builder.add_leaf(trie_key(index), encode(&items[index]).as_ref());
     }
 
-    // The root itself is not needed, but computing it completes the retained nodes.
+    // The root hash is not needed, but the builder emits the last proof nodes only when it computes
+    // the root.
     builder.root();
     let nodes = builder.take_proof_nodes();
 

@@ -92,8 +92,9 @@ pub fn prove(
         return Err(ReceiptUnprovable::NotHeld(trusted_height));
     }
 
-    // If the trusted block began the receipt's epoch, include all later epochs too. They show the
-    // verifier whether any validator of the receipt's epoch has left since.
+    // If the block that the verifier trusts began the receipt's epoch, extend the proof up to the
+    // head. The later epoch changes show whether any validator of the receipt's epoch has left the
+    // set since, and so might misuse its old key.
     let receipt_epoch_start = epoch_blocks
         .iter()
         .copied()
@@ -105,7 +106,7 @@ pub fn prove(
         height.max(trusted_height)
     };
 
-    // Select the blocks that earlier pages did not have.
+    // Select the blocks that earlier pages of this proof have not delivered.
     let blocks_after = query.blocks_known_up_to.unwrap_or(origin).max(origin);
     let block_heights: BTreeSet<Height> = epoch_blocks
         .iter()
@@ -114,8 +115,8 @@ pub fn prove(
         .filter(|candidate| blocks_after < *candidate && *candidate <= highest_block)
         .collect();
 
-    // Select the remaining headers. The lowest linked block needs none, because the header above it
-    // names its hash.
+    // Select the headers, from the trusted block downwards, that earlier pages have not delivered.
+    // The header of `lowest_linked` is not needed, because its child's header has its hash.
     let lowest_linked = lowest_block_to_link(chain, &epoch_blocks, height, trusted_height)?;
     let headers_below = match query.headers_known_down_to {
         Some(below) => below.min(trusted_height.next()),
@@ -238,8 +239,9 @@ fn lowest_block_to_link(
         .filter(|height| *height <= trusted_height);
     let mut block_with_record = candidates.next();
 
-    // An adopted block begins an epoch, but need not carry a record. Its child always does, so two
-    // such blocks never follow each other in the list, and one step back is enough.
+    // A block that a recovery finalised is listed in `epoch_blocks`, but may contain no epoch
+    // record itself. Its child always contains one. So the list never has two blocks without a
+    // record in a row, and one step back is enough.
     if let Some(nearest) = block_with_record {
         let header = peek_header(&read_block(chain, nearest)?.block)?;
         if !has_record(&header) {
@@ -258,8 +260,8 @@ fn lowest_block_to_link(
     let mut max_headers_to_anchor = MAX_HEADERS;
     if can_link(receipt_height, MAX_HEADERS) {
         lowest = receipt_height;
-        // The receipt is proven without the anchor, which then only reveals the block's signers.
-        // That justifies one more page of headers at most.
+        // Headers down to the receipt's block already prove the receipt. Continuing to `anchor`
+        // only adds proof of who signed the block, which is worth at most one more page of headers.
         let headers_to_receipt = trusted_height.0 - receipt_height.0;
         max_headers_to_anchor = MAX_HEADERS.min(headers_to_receipt + MAX_PAGE_ITEMS as u64);
     }

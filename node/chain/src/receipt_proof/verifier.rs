@@ -41,7 +41,8 @@ pub fn verify(
     };
     let spec = check_genesis(stated_genesis, genesis_hash)?;
 
-    // Follow the epochs from the stated genesis. The receipt's block must be among the blocks.
+    // Verify the proof's blocks in order, tracking the validator set from the genesis that the
+    // proof claims. The receipt's block must be one of these blocks.
     let height = inclusion.height;
     let mut walk = ProofWalk::new(Arc::clone(&spec));
     let mut receipt_block = None;
@@ -55,7 +56,8 @@ pub fn verify(
     }
     let (header, finality) = receipt_block.ok_or(ProofError::NotIncluded(height))?;
 
-    // Find out what the trusted block vouches for.
+    // Parent hashes from the caller's trusted block can prove two things: the receipt's block, if
+    // it is an ancestor, and the genesis, if an ancestor commits to it through an epoch record.
     let mut is_genesis_authentic = genesis_hash.is_some();
     let mut is_ancestor = false;
     let mut has_ancestor_with_record = false;
@@ -69,8 +71,9 @@ pub fn verify(
             .any(|(_, block)| block.record_epoch.is_some());
         is_genesis_authentic |= has_ancestor_with_record;
 
-        // Without a link by parent hashes, the receipt rests on signatures. Those count only if
-        // the proof's chain includes the trusted block, and starts at an authentic genesis.
+        // If parent hashes do not prove the receipt's block, only validator signatures do. Anybody
+        // can invent a chain and sign its blocks, so require that the proof's chain includes the
+        // trusted block and starts at an authenticated genesis.
         if !is_ancestor {
             let Some(followed_block) = walk.blocks.get(&trusted.height) else {
                 return Err(ProofError::TrustedBlockMissing(trusted.height));
@@ -79,8 +82,9 @@ pub fn verify(
                 return Err(ProofError::Unanchored(trusted.height));
             }
 
-            // If the trusted block names the validators who certified the receipt, the keys of
-            // former validators matter only once one of these validators has left.
+            // Normally the caller must assume that no former validator misused its key. If the
+            // trusted block's epoch record lists the very validators that signed the receipt's
+            // block, a weaker assumption is enough: that none of them has left the set since.
             let epoch = finality.epoch;
             let names_signers =
                 followed_block.record_epoch == Some(epoch) && !finality.was_adopted_by_recovery;
@@ -100,7 +104,8 @@ pub fn verify(
         );
         assumptions.push(key_assumption);
     } else if is_genesis_authentic && !has_ancestor_with_record {
-        // Parent hashes prove the receipt, but only signatures prove the signers that are reported.
+        // Parent hashes prove the receipt, but not the reported list of signers. That list rests on
+        // signatures alone, which former validators could have made later.
         assumptions.push(TrustAssumption::Signers);
     }
 
@@ -206,9 +211,9 @@ struct FollowedProofBlock {
 
 impl ProofWalk {
     fn new(spec: Arc<ChainSpec>) -> Self {
-        // The genesis block vouches for epoch 0, unless its header looks like that of an ordinary
-        // block. A validator chooses the `extraData` of its block, and could otherwise pass that
-        // block off as the genesis block of an invented chain.
+        // Treat the genesis block as committing to the validators of epoch 0, unless its header
+        // looks like that of an ordinary block. A validator chooses the `extraData` of its blocks,
+        // and could otherwise pass one of them off as the genesis block of an invented chain.
         let looks_ordinary = is_built_by_validator(&spec.genesis_block.header);
         let genesis = FollowedProofBlock {
             hash: spec.genesis_hash_block(),
@@ -232,8 +237,9 @@ impl ProofWalk {
             .follow_header(&raw, block)
             .map_err(ProofError::NotFinal)?;
 
-        // A block vouches for the genesis by its record, so that record must have taken effect on
-        // the chain that starts at the stated genesis.
+        // An epoch record in a trusted block's ancestor is later taken as proof of the genesis.
+        // That is sound only if the record took effect on the chain that starts at the claimed
+        // genesis, so refuse a block with any other record.
         let spec = self.follower.spec();
         let carried_record = block.record();
         if has_record(&block.header) {
@@ -246,7 +252,9 @@ impl ProofWalk {
             }
         }
 
-        // Records take effect in this order: below the block, in the block, and by adopting it.
+        // List the epoch records in the order in which they took effect: those between the parent
+        // and this block, the one inside the block, and the recovery record that finalised the
+        // block.
         let records_below = raw.epoch_records.iter().map(|signed| &**signed);
         let all_records = records_below
             .chain(&carried_record)
@@ -338,7 +346,8 @@ impl ProofWalk {
 
         for encoded in headers {
             let header: Header = alloy_rlp::decode_exact(encoded).map_err(ProofError::malformed)?;
-            // Skip headers at other heights: the proof may be made for another trusted block.
+            // Skip headers at other heights: the proof may have been built for a different trusted
+            // block than the caller's.
             if header.number != height.0 {
                 continue;
             }

@@ -93,7 +93,7 @@ fn reopened(dir: &Path, chain: Chain) -> Chain {
 }
 
 #[test]
-fn a_recovery_record_that_adopts_no_block_takes_effect_at_the_head() {
+fn a_recovery_that_finalises_no_extra_block_starts_its_epoch_at_the_current_head() {
     let (dir, chain) = three_blocks();
     let mut heads = chain.subscribe();
     heads.mark_unchanged();
@@ -151,7 +151,7 @@ fn a_block_executed_before_a_recovery_cannot_be_appended_after_it() {
 }
 
 #[test]
-fn a_staged_draft_is_durable_and_leaves_the_chain_unchanged() {
+fn a_saved_draft_of_a_recovery_record_survives_a_restart_and_leaves_the_chain_unchanged() {
     let (dir, chain) = three_blocks();
     let (block, lock) = locked(&chain, Vec::new(), None);
     let draft = two_survive(&chain, 5, Some(lock));
@@ -195,7 +195,7 @@ fn a_staged_draft_is_durable_and_leaves_the_chain_unchanged() {
 }
 
 #[test]
-fn an_adopted_block_becomes_final_with_the_recovery_record_as_its_proof() {
+fn a_recovery_finalises_a_pending_block_with_its_record_as_the_finality_proof() {
     for given in [false, true] {
         let (dir, chain) = three_blocks();
         let (block, lock) = locked(&chain, Vec::new(), None);
@@ -250,7 +250,7 @@ fn an_adopted_block_becomes_final_with_the_recovery_record_as_its_proof() {
 }
 
 #[test]
-fn the_chain_continues_after_a_crash_at_any_step_of_activating_a_record() {
+fn the_chain_continues_after_a_crash_at_any_step_of_activating_a_recovery_record() {
     let (dir, chain) = three_blocks();
     let (block, lock) = locked(&chain, Vec::new(), None);
     let draft = two_survive(&chain, 5, Some(lock));
@@ -323,7 +323,7 @@ fn lock_records(chain: &Chain, record: &axolotl_common::SignedRecord) {
 }
 
 #[test]
-fn a_record_that_was_stored_but_not_activated_takes_effect_at_the_next_start() {
+fn a_recovery_record_stored_but_not_activated_takes_effect_at_the_next_start() {
     let (dir, chain) = three_blocks();
     let record = sign(&chain, two_survive(&chain, 5, None), &[1, 2, 5]);
     lock_records(&chain, &record);
@@ -335,7 +335,7 @@ fn a_record_that_was_stored_but_not_activated_takes_effect_at_the_next_start() {
 }
 
 #[test]
-fn a_lost_or_damaged_record_file_is_restored_from_the_block_log() {
+fn a_lost_or_damaged_recovery_record_file_is_restored_from_the_block_log() {
     for adopts in [false, true] {
         let (dir, chain) = three_blocks();
         let (block, lock) = locked(&chain, Vec::new(), None);
@@ -366,7 +366,7 @@ fn a_lost_or_damaged_record_file_is_restored_from_the_block_log() {
 }
 
 #[test]
-fn a_damaged_staged_draft_is_a_fatal_error_at_startup() {
+fn a_damaged_draft_of_a_recovery_record_is_a_fatal_error_at_startup() {
     let (dir, chain) = three_blocks();
     chain
         .recovery()
@@ -403,7 +403,7 @@ fn planned_request(chain: &Chain) -> (Hash, Bytes) {
 }
 
 #[test]
-fn a_recovery_must_succeed_the_planned_epoch_that_its_adopted_block_begins() {
+fn a_recovery_finalising_a_block_that_changes_validators_must_build_on_the_new_epoch() {
     let (dir, chain) = three_blocks();
     let (planned, request) = planned_request(&chain);
     let (block, lock) = locked(&chain, vec![request], Some(Epoch(2)));
@@ -475,7 +475,7 @@ fn a_recovery_must_succeed_the_planned_epoch_that_its_adopted_block_begins() {
 }
 
 #[test]
-fn a_node_that_already_committed_the_adopted_block_keeps_its_certificate() {
+fn a_node_that_already_committed_the_block_a_recovery_finalises_keeps_its_certificate() {
     // Block 4 carries a planned record or not; this node saw its certificate, the survivors their lock.
     for planned in [false, true] {
         let (dir, chain) = three_blocks();
@@ -531,7 +531,7 @@ fn after_two_recoveries_at_one_height_the_next_block_carries_the_second_record()
 }
 
 #[test]
-fn a_forced_record_needs_one_survivor_and_enough_acknowledgements() {
+fn a_forced_recovery_needs_one_surviving_validator_and_enough_acknowledgements() {
     let (dir, chain) = three_blocks();
     let succeeds = chain.head().validators.record_hash();
     let forced = |survivors: &[u8], by: &[u8]| {
@@ -561,7 +561,7 @@ fn a_forced_record_needs_one_survivor_and_enough_acknowledgements() {
 }
 
 #[test]
-fn a_forced_record_needs_approvals_from_a_threshold_of_offline_keys() {
+fn a_forced_recovery_needs_approvals_from_a_threshold_of_offline_keys() {
     let dir = tempfile::tempdir().unwrap();
     let (mut spec, diff) = spec_of(1_000, &[1, 2, 3, 4]);
     Arc::get_mut(&mut spec).unwrap().authorities.offline_keys = Some(OfflineKeys {

@@ -80,7 +80,8 @@ impl<'a> SnapshotEpochVerifier<'a> {
         let adopting_record = block.proof.record().cloned();
         let planned_record = read_planned(&block.block);
 
-        // If a record comes twice, keep the first version: only its signatures were verified.
+        // If an epoch record appears twice, keep the first copy: the signatures of a later copy
+        // have not been verified.
         for signed in records_between_blocks
             .chain(adopting_record)
             .chain(planned_record)

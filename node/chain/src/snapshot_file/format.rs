@@ -242,7 +242,8 @@ impl<R: Read> RecordReader<R> {
             return Err(SnapshotFileError::Damaged(first_offset));
         };
 
-        // The receipts come after the answers with the blocks that begin epochs.
+        // Skip the recorded answers that hold the blocks that begin epochs. The target block's
+        // receipts come next in the file.
         let (offset, content) = self.read_record_after_answers()?;
         let block = SnapshotFileBlock {
             block: target.block,
@@ -282,7 +283,8 @@ impl<R: Read> RecordReader<R> {
             return Ok(Vec::new());
         }
 
-        // An empty batch is never written, and the caller would take it for the end of the file.
+        // Treat an empty batch as damage: the writer never produces one, and the caller would
+        // mistake it for the end of the file.
         match decode::<Vec<SnapshotFileBlock>>(content, SnapshotRecordKind::Blocks) {
             Some(blocks) if !blocks.is_empty() => Ok(blocks),
             _ => Err(SnapshotFileError::Damaged(offset)),
@@ -330,7 +332,7 @@ impl<R: Read> SnapshotFileSource for RecordReader<R> {
     }
 
     fn failures(&mut self) -> Result<RevertReasonsByHeight, SnapshotFileError> {
-        // Files of version 1 have no records of failures.
+        // Files of version 1 do not store the revert reasons of failed transactions.
         if self.version == 1 {
             return Ok(RevertReasonsByHeight::new());
         }

@@ -127,15 +127,17 @@ impl<W: Write> SnapshotFileSource for SnapshotRecorder<'_, W> {
     }
 
     fn older(&mut self) -> Result<Vec<SnapshotFileBlock>, SnapshotFileError> {
-        // The state is recorded, so release its view and let the store reuse those pages.
+        // The whole state is in the file by now. Drop the read-only view of the store, which keeps
+        // the store from reusing pages and so makes its file grow.
         self.base = None;
 
         let oldest = self.chain.oldest_block();
         let mut batch = Vec::new();
         let mut batch_bytes = 0;
         while self.includes_older_blocks && self.lowest_height > oldest {
-            // A running node may prune the block before or during the read. The snapshot then ends
-            // above that block, whatever the result of the read.
+            // A running node may prune this block before or during the read, so check for that
+            // afterwards. If the block was pruned, ignore the read's result and export no older
+            // blocks.
             let height = Height(self.lowest_height.0 - 1);
             let read = self.chain.shared.block_log.read(height);
             if height < self.chain.oldest_block() {
@@ -150,8 +152,9 @@ impl<W: Write> SnapshotFileSource for SnapshotRecorder<'_, W> {
                 break;
             }
 
-            // Backfill stores most certificates unverified. An invalid one would make the whole
-            // file fail its import.
+            // Most certificates of old blocks fetched from peers were stored without being
+            // verified. Verify each one now, because a single invalid one would make the file
+            // impossible to import.
             let Ok(proof) = record.proof() else {
                 return Err(SnapshotFileError::MissingBlock(height));
             };
@@ -177,7 +180,8 @@ impl<W: Write> SnapshotFileSource for SnapshotRecorder<'_, W> {
     }
 
     fn end(&mut self, counts: SnapshotTotals) -> Result<(), SnapshotFileError> {
-        // Mark the recorded certificates as verified, so that the next backup can skip them.
+        // The certificates of the exported blocks are verified now. Remember that in the block log,
+        // so that the next backup need not verify them again.
         let marks = self.chain.shared.block_log.marks();
         marks
             .note_verified(self.lowest_height, self.target_height)

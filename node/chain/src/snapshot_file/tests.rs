@@ -126,7 +126,7 @@ fn an_imported_snapshot_reproduces_the_exported_chain_with_or_without_blocks() {
 }
 
 #[test]
-fn a_snapshot_at_a_block_that_begins_an_epoch_is_imported_with_the_verified_proof() {
+fn importing_a_snapshot_that_holds_its_head_block_twice_keeps_the_verified_finality_proof() {
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let chain = with_epochs(dirs[0].path(), 8);
     let (mut file, contents) = exported(&chain, true);

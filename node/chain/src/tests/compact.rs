@@ -78,7 +78,7 @@ fn twin(mut hash: B256) -> B256 {
 }
 
 #[test]
-fn compact_formats_are_written_only_after_a_record_enables_short_signatures() {
+fn compact_disk_formats_are_written_only_after_the_chain_enables_short_signatures() {
     let dir = tempfile::tempdir().unwrap();
     let version = dir.path().join("version");
     fs::write(&version, "1\n").unwrap();
@@ -156,7 +156,7 @@ fn colliding_hash_prefixes_never_return_the_wrong_transaction() {
 }
 
 #[test]
-fn a_transaction_in_a_pruned_block_is_reported_as_not_held() {
+fn looking_up_a_transaction_in_a_pruned_block_reports_the_block_as_unavailable() {
     let dir = tempfile::tempdir().unwrap();
     let options = StorageOptions {
         segment_bytes: 1 << 10,

@@ -343,7 +343,7 @@ fn an_interrupted_state_sync_resumes_only_while_the_peer_serves_the_same_state()
 }
 
 #[test]
-fn state_sync_completes_after_a_crash_at_any_step_of_adopting_the_state() {
+fn state_sync_completes_after_a_crash_at_any_step_of_switching_to_the_downloaded_state() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(peer_dir.path());
     let chain = open_four(dir.path(), options(NEVER));

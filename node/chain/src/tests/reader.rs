@@ -121,7 +121,7 @@ fn a_partial_read_reports_a_damaged_block_and_succeeds_after_its_repair() {
 }
 
 #[test]
-fn a_wrong_proof_or_sender_count_is_damage_despite_a_valid_checksum() {
+fn a_stored_block_with_a_wrong_proof_or_sender_count_is_damaged_despite_a_valid_checksum() {
     for (proven, senders) in [(2, COUNT), (BUSY.0, COUNT - 1)] {
         let dir = tempfile::tempdir().unwrap();
         let chain = busy(dir.path());

@@ -50,7 +50,7 @@ fn contents(state: &dyn FlatState) -> (Vec<Vec<Bytes>>, Vec<(B256, Account)>) {
 }
 
 #[test]
-fn every_view_shows_its_own_checkpoint_while_buckets_split_and_merge() {
+fn cached_reads_of_each_checkpoint_stay_correct_while_trie_nodes_split_and_merge() {
     for max_bytes in [0, 16 << 10, 8 << 20] {
         let dir = tempfile::tempdir().unwrap();
         let store =

@@ -43,7 +43,8 @@ impl CacheWarmUp {
     pub fn new(chain: Chain) -> Self {
         let is_large = chain.shared.layers.base().leaves() >= MIN_LEAVES;
 
-        // Fill only half of the cache, to leave room for the buckets that blocks will read.
+        // Fill only half of the cache with branches, to leave room for the trie leaves that block
+        // execution will read.
         let branches_that_fit = chain.shared.options.trie_cache_bytes / 2 / TYPICAL_ENTRY_BYTES;
         let walk = is_large.then(|| WarmUpWalk::new(branches_that_fit.min(MAX_BRANCHES)));
         Self { chain, walk }
@@ -58,7 +59,8 @@ impl CacheWarmUp {
             return Ok(false);
         };
 
-        // Take a new view for each step: only a view of the newest checkpoint can fill the cache.
+        // Get the checkpoint again for each step: a newer one may have been written, and only reads
+        // through the newest checkpoint fill the cache.
         let view = self.chain.shared.layers.cached_base();
         Ok(at_low_priority(|| walk.step(&view))??)
     }

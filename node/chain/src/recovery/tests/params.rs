@@ -68,7 +68,7 @@ fn assert_goes_on(dir: &Path, chain: Chain, first: u64, voters: &[u8]) {
 }
 
 #[test]
-fn a_parameter_change_in_an_adopted_block_takes_effect_at_its_scheduled_height() {
+fn a_parameter_change_in_a_block_finalised_by_recovery_applies_at_its_scheduled_height() {
     // Without a height, the new parameters begin with the block that carries the recovery record.
     for (height, first) in [(None, 5), (Some(Height(7)), 7)] {
         let (dir, chain) = three_blocks();
@@ -90,7 +90,7 @@ fn a_parameter_change_in_an_adopted_block_takes_effect_at_its_scheduled_height()
 }
 
 #[test]
-fn a_scheduled_parameter_change_survives_an_earlier_recovery() {
+fn a_scheduled_parameter_change_still_applies_if_a_recovery_happens_before_its_height() {
     const FIRST: u64 = 7;
     // The quorum is lost two blocks below the height, or while the first block with the new parameters is locked.
     for (head, adopts) in [(FIRST - 2, false), (FIRST - 1, true)] {

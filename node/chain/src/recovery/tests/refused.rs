@@ -37,7 +37,7 @@ fn is_fork(error: &RecordActivationError) -> bool {
 }
 
 #[test]
-fn a_record_conflicts_with_blocks_above_its_base_or_another_block_at_its_base() {
+fn a_recovery_is_refused_if_the_local_chain_is_past_its_height_or_has_another_block_there() {
     let (_dir, chain) = three_blocks();
     let base_two = {
         let (_other_dir, other) = three_blocks();
@@ -69,7 +69,7 @@ fn a_record_conflicts_with_blocks_above_its_base_or_another_block_at_its_base() 
 }
 
 #[test]
-fn a_record_whose_base_is_above_the_head_is_refused_as_chain_behind() {
+fn a_recovery_at_a_height_above_the_local_head_is_refused_because_the_chain_is_behind() {
     let (_dir, chain) = three_blocks();
     let dir = tempfile::tempdir().unwrap();
     let young = open_four(dir.path(), options());
@@ -110,7 +110,7 @@ fn a_record_whose_base_is_above_the_head_is_refused_as_chain_behind() {
 type Change = fn(&mut EpochRecord);
 
 #[test]
-fn a_malformed_or_invalid_record_is_refused_and_changes_nothing() {
+fn a_malformed_or_invalid_recovery_record_is_refused_and_changes_nothing() {
     let (dir, chain) = three_blocks();
     let good = || two_survive(&chain, 5, None);
     let before = standing(&chain);
@@ -204,7 +204,7 @@ fn a_malformed_or_invalid_record_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn an_adopted_block_must_match_the_record_and_execute_correctly() {
+fn a_recovery_is_refused_if_the_block_it_finalises_differs_or_fails_to_execute() {
     let (_dir, chain) = three_blocks();
     let (block, lock) = locked(&chain, Vec::new(), None);
     let record = sign(&chain, two_survive(&chain, 5, Some(lock)), &[1, 2, 5]);

@@ -32,7 +32,7 @@ pub(super) fn by_successor(chain: &Chain, generation: u64, record: EpochRecord) 
 }
 
 #[test]
-fn the_newest_authority_generation_survives_replay_checkpoints_and_state_sync() {
+fn the_newest_epoch_signing_authority_is_remembered_after_replay_checkpoint_and_state_sync() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let generation = |chain: &Chain| chain.head().authority_generation;
     let peer = open_guarded(peer_dir.path());

@@ -224,7 +224,7 @@ fn backfill_refuses_a_wrong_contract_address_and_senders_are_recovered_on_read()
 }
 
 #[test]
-fn the_data_of_a_stopped_node_is_read_without_its_state_and_never_changed() {
+fn a_stopped_nodes_blocks_are_read_without_its_state_store_and_without_changing_a_file() {
     let (peer, chain, dirs) = joined();
     let (expected, origin) = (older(&peer), peer.origin());
     drop(peer);
@@ -284,7 +284,7 @@ fn the_blocks_and_the_state_of_a_snapshot_can_each_be_read_without_the_other() {
 }
 
 #[test]
-fn an_approved_node_displaces_other_state_syncs_and_has_no_time_limit_while_downloading() {
+fn a_validator_candidate_evicts_other_state_syncs_and_has_no_time_limit_while_downloading() {
     let dir = tempfile::tempdir().unwrap();
     let peer = open_four(dir.path(), options(NEVER));
     let checkpoint = |height| {

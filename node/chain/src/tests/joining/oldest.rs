@@ -61,7 +61,7 @@ fn a_missing_or_wrong_oldest_block_file_is_corrected_at_startup() {
 }
 
 #[test]
-fn logged_blocks_that_are_not_indexed_after_state_sync_do_not_count_as_held() {
+fn the_oldest_available_block_ignores_unindexed_blocks_left_in_the_log_after_state_sync() {
     let peer_dir = tempfile::tempdir().unwrap();
     let peer = open_four(peer_dir.path(), options(NEVER));
     grow_by(&peer, SERVED, &[1, 2, 3]);

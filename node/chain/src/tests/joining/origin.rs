@@ -34,7 +34,7 @@ pub(super) fn peer(dir: &Path) -> Chain {
 }
 
 #[test]
-fn a_continued_chain_starts_as_the_child_of_the_old_head_without_earlier_blocks() {
+fn a_chain_continuing_an_older_one_starts_as_the_child_of_its_head_without_earlier_blocks() {
     let dir = tempfile::tempdir().unwrap();
     drop(open_moved(dir.path(), None));
     let chain = open_moved(dir.path(), None);
@@ -52,7 +52,7 @@ fn a_continued_chain_starts_as_the_child_of_the_old_head_without_earlier_blocks(
 }
 
 #[test]
-fn a_continued_chain_rebuilds_a_lost_index_or_state_from_its_origin() {
+fn a_chain_with_a_nonzero_genesis_height_rebuilds_a_lost_index_or_state() {
     let dir = tempfile::tempdir().unwrap();
     let head = peer(dir.path()).head();
     let index = dir.path().join("blocks/heights.idx");
@@ -65,7 +65,7 @@ fn a_continued_chain_rebuilds_a_lost_index_or_state_from_its_origin() {
 }
 
 #[test]
-fn a_node_joins_a_continued_chain_by_state_sync_and_backfills_down_to_the_origin() {
+fn after_state_sync_a_node_backfills_blocks_down_to_a_nonzero_genesis_height() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (peer, chain) = (peer(peer_dir.path()), open_moved(dir.path(), Some(0)));
     join(&chain, &peer);
@@ -82,7 +82,7 @@ fn a_node_joins_a_continued_chain_by_state_sync_and_backfills_down_to_the_origin
 }
 
 #[test]
-fn without_state_sync_a_node_builds_the_genesis_state_of_a_continued_chain() {
+fn without_state_sync_a_node_builds_the_genesis_state_at_a_nonzero_height_and_catches_up() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (peer, chain) = (peer(peer_dir.path()), open_moved(dir.path(), Some(0)));
     assert!(chain.lacks_state());

@@ -176,7 +176,7 @@ fn bytes_of(hex: &Value) -> Vec<u8> {
 }
 
 #[test]
-fn proofs_verify_across_replacements_recoveries_and_a_restore() {
+fn receipt_proofs_verify_across_validator_replacements_recoveries_and_a_restore() {
     let (_dir, chain) = eventful("a");
     let all = [
         TrustAssumption::Recovery {
@@ -213,7 +213,7 @@ fn proofs_verify_across_replacements_recoveries_and_a_restore() {
 }
 
 #[test]
-fn proofs_verify_across_an_appointment_and_a_change_of_owners() {
+fn receipt_proofs_verify_after_the_epoch_signing_authority_and_the_chain_owners_change() {
     let (_dir, chain) = governed();
     assert_eq!(
         verified(&chain, 3, 1)
@@ -226,7 +226,7 @@ fn proofs_verify_across_an_appointment_and_a_change_of_owners() {
 }
 
 #[test]
-fn proofs_verify_on_a_chain_that_began_above_zero() {
+fn receipt_proofs_verify_on_a_chain_with_a_nonzero_genesis_height() {
     let dir = tempdir().unwrap();
     let chain = origin::peer(dir.path());
     for (height, trusted) in [(ORIGIN + 1, ORIGIN), (ORIGIN + 9, ORIGIN + 4)] {
@@ -261,7 +261,7 @@ fn proofs_verify_at_every_transaction_index_and_report_success_or_failure() {
 }
 
 #[test]
-fn a_trusted_block_removes_only_the_assumptions_that_it_covers() {
+fn a_receipt_proof_needs_no_trust_in_validator_keys_only_at_or_below_the_trusted_block() {
     let (_dir, chain) = eventful("a");
     for (height, trusted) in
         (1..=13).flat_map(|height| (1..=13).map(move |trusted| (height, trusted)))
@@ -338,7 +338,7 @@ fn a_proof_from_another_genesis_is_refused_even_if_its_validators_sign_the_trust
 }
 
 #[test]
-fn a_receipt_from_an_abandoned_timeline_fails_against_a_trusted_block_of_the_new_one() {
+fn a_receipt_proof_from_an_abandoned_fork_fails_against_a_trusted_block_of_the_new_fork() {
     let ((_old_dir, old), (_new_dir, new)) = (open_with(|_| {}), open_with(|_| {}));
     grow_by(&old, 8, &[1, 2, 3]);
     follow(&new, &old, 2);
@@ -559,7 +559,7 @@ fn new_vectors() -> String {
 
 /// `AXOLOTL_WRITE_VECTORS=1` writes the file of a new version. An existing one never changes.
 #[test]
-fn the_published_vectors_verify() {
+fn the_published_receipt_proof_test_vectors_verify() {
     let path = Path::new(VECTORS);
     if std::env::var_os("AXOLOTL_WRITE_VECTORS").is_some() && !path.exists() {
         fs::create_dir_all(path.parent().unwrap()).unwrap();

@@ -137,7 +137,7 @@ fn invalid_parts_of_the_state_are_refused_and_can_be_requested_again() {
 }
 
 #[test]
-fn forged_records_and_proofs_sent_with_an_already_verified_block_are_ignored() {
+fn state_sync_ignores_forged_epoch_records_and_proofs_resent_with_a_verified_block() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = open_four(peer_dir.path(), options(NEVER));
     grow_by(&peer, 30, &[1, 2, 3]);

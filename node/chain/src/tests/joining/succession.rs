@@ -14,7 +14,7 @@ fn numbers(chain: &Chain) -> Vec<u64> {
 }
 
 #[test]
-fn a_node_finds_every_epoch_record_after_state_sync_without_backfill() {
+fn a_node_finds_every_epoch_record_after_state_sync_without_fetching_older_blocks() {
     let (theirs, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(theirs.path());
     let newest = peer.head().validators.epoch().0;

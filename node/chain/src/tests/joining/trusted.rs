@@ -55,7 +55,7 @@ fn a_state_of_an_old_epoch_is_refused_and_the_peer_writes_a_newer_checkpoint() {
 }
 
 #[test]
-fn a_record_above_the_served_block_proves_it_before_its_epoch_has_a_block() {
+fn state_sync_accepts_a_block_named_by_a_recovery_record_before_the_new_epoch_has_a_block() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = open_four(peer_dir.path(), options(NEVER));
     grow_by(&peer, 30, &[1, 2, 3]);
@@ -106,7 +106,7 @@ fn a_record_above_the_served_block_proves_it_before_its_epoch_has_a_block() {
 }
 
 #[test]
-fn a_block_counts_as_proven_in_the_next_epoch_only_if_a_quorum_of_that_epoch_signed_it() {
+fn an_epochs_last_block_counts_for_the_next_epoch_only_if_a_quorum_of_the_new_set_signed_it() {
     for (voters, proven) in [([1_u8, 2, 3], Epoch(3)), ([1, 2, 4], Epoch(0))] {
         let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let peer = open_four(peer_dir.path(), options(NEVER));
@@ -144,7 +144,7 @@ fn a_block_counts_as_proven_in_the_next_epoch_only_if_a_quorum_of_that_epoch_sig
 }
 
 #[test]
-fn a_certified_block_is_refused_if_the_authority_did_not_sign_its_planned_record() {
+fn a_certified_block_is_refused_if_its_validator_change_lacks_the_authoritys_signature() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(peer_dir.path());
     let chain = open_four(dir.path(), options(NEVER));
@@ -185,7 +185,7 @@ fn a_certified_block_is_refused_if_the_authority_did_not_sign_its_planned_record
 }
 
 #[test]
-fn state_sync_writes_no_epoch_block_before_all_of_them_are_verified() {
+fn state_sync_stores_the_blocks_that_begin_epochs_only_after_verifying_all_of_them() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(peer_dir.path());
     let chain = open_four(dir.path(), options(NEVER));
@@ -216,7 +216,7 @@ fn state_sync_writes_no_epoch_block_before_all_of_them_are_verified() {
 }
 
 #[test]
-fn older_blocks_in_a_snapshot_verify_across_planned_and_recovery_epochs() {
+fn older_blocks_in_a_snapshot_verify_across_validator_changes_and_recoveries() {
     let dir = tempfile::tempdir().unwrap();
     let chain = many_epochs(dir.path());
     chain.close().unwrap();
@@ -232,7 +232,7 @@ fn older_blocks_in_a_snapshot_verify_across_planned_and_recovery_epochs() {
 }
 
 #[test]
-fn a_lineage_accepts_only_consecutive_descendants_of_the_trusted_block() {
+fn the_descent_check_accepts_only_consecutive_descendants_of_the_trusted_block() {
     let dir = tempfile::tempdir().unwrap();
     let chain = many_epochs(dir.path());
     let raw = chain.raw_blocks(Height(1), 1_000, usize::MAX).unwrap();
@@ -265,7 +265,7 @@ fn backfill_does_not_fetch_blocks_that_the_node_executed_before_state_sync() {
 }
 
 #[test]
-fn pruning_after_state_sync_does_not_hide_the_gap_above_locally_executed_blocks() {
+fn blocks_skipped_by_state_sync_still_count_as_missing_after_pruning() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = open_four(peer_dir.path(), options(NEVER));
     grow_by(&peer, 1_250, &[1, 2, 3]);
