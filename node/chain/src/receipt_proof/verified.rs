@@ -143,7 +143,7 @@ pub enum TrustAssumption {
     /// The keys of former validators signed no other history, and this history was not abandoned.
     FormerKeys,
     /// The listed signers and epochs are genuine. The trusted block proves the receipt, but not its
-    /// [`FinalityLatency`]: former validators could sign the same block again.
+    /// [`FinalityEvidence`]: former validators could sign the same block again.
     Signers,
     /// No validator of the receipt's epoch has left since. The trusted block carries that epoch's
     /// record, and the proof shows no validator leaving, but a proof may omit later epochs.
