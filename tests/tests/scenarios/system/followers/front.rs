@@ -54,7 +54,11 @@ async fn start_follower_with(
     Ok(follower)
 }
 
-async fn ensure_not_held(follower: &JsonRpc, method: &str, params: Value) -> anyhow::Result<()> {
+async fn ensure_not_held(
+    follower: &JsonRpc,
+    method: &'static str,
+    params: Value,
+) -> anyhow::Result<()> {
     let answer = follower.call(method, params).await;
     ensure!(
         matches!(&answer, Err(RpcError::Refused { reason: Some(reason), .. }) if reason == "block_not_held"),
@@ -141,8 +145,8 @@ async fn a_follower_warns_of_an_old_node_that_lacks_the_old_chain() -> anyhow::R
     wait::until("the warning", START, async || {
         let log = cluster.log(follower.label())?;
         ensure!(log.contains("history_unreachable"), "not in the log");
-        let warnings = cluster.metric_at(&follower.http_url(), "axolotl_gateway_warnings");
-        let warnings = warnings.await?;
+        let url = follower.http_url();
+        let warnings = cluster.metric_at(&url, "axolotl_gateway_warnings").await?;
         ensure!(warnings == 1, "{warnings} warnings");
         Ok(())
     })
