@@ -70,7 +70,7 @@ pub struct GatewayArgs {
         value_delimiter = ',',
         value_name = "URLS"
     )]
-    #[arg(value_parser = value::text("URLs such as http://10.0.0.1:8545, separated by commas", is_http_url), add = Unused::WIRING)]
+    #[arg(add = Unused::WIRING)]
     pub nodes: Vec<String>,
     /// JSON-RPC URL of a frozen node of the chain that this one continues; it serves the blocks before the genesis.
     #[arg(long, env = "HISTORY_URL", value_name = "URL", add = Secret)]
@@ -168,10 +168,6 @@ pub struct GatewayArgs {
     #[arg(long, env = "RUST_LOG", default_value = "info", value_name = "FILTER")]
     #[arg(value_parser = parse_filter)]
     pub log: String,
-}
-
-fn is_http_url(text: &str) -> bool {
-    http_url::parse(text).is_some()
 }
 
 /// When the gateway signs for the development accounts.
@@ -278,6 +274,17 @@ impl Service for GatewayArgs {
             .parse()
             .ok()
             .filter(|_| self.nodes.is_empty());
+
+        // The check of the settings warns of the other entries. One mistyped node must not stop a gateway that has more.
+        let mut nodes = self.nodes;
+        nodes.retain(|url| http_url::parse(url).is_some());
+        let registry = self.registry_url.or(default);
+        if nodes.is_empty() && registry.is_none() {
+            faults.add(
+                "GATEWAY_NODES: expected URLs such as http://10.0.0.1:8545, separated by commas",
+            );
+        }
+
         let tls = ServerTls::from_settings(self.tls_cert_file, self.tls_key_file);
         let trust = self
             .ca
@@ -291,8 +298,8 @@ impl Service for GatewayArgs {
         }
         Some(Config {
             listen: SocketAddr::new(self.bind_addr, self.port),
-            registry: self.registry_url.or(default),
-            nodes: self.nodes,
+            registry,
+            nodes,
             history: self.history_url.map(|url| HistoryConfig {
                 url,
                 outbound: Outbound::new(self.outbound_proxy, self.no_proxy.as_deref()),

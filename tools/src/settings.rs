@@ -1,6 +1,6 @@
 //! The settings that a command was given, and their faults.
 
-pub(crate) mod methods;
+pub(crate) mod entries;
 
 use std::path::Path;
 
@@ -67,7 +67,7 @@ impl Settings {
                 .chain(&of_nodes)
                 .filter_map(|(name, value)| value.finding(name)),
         );
-        findings.extend(methods::unknown(&[values, &of_nodes]));
+        findings.extend(entries::ineffective(&[values, &of_nodes]));
         if !sources.is_in_compose {
             findings.extend(sources.misspelt());
             findings.extend(sources.strays(|name| {

@@ -342,7 +342,6 @@ async fn urls_that_cannot_be_told_apart_are_refused_under_the_name_of_their_sett
         ("node", "FOLLOW", "http://a/;http://b/"),
         ("node", "REGISTRY_URL", "http://a/;http://b/"),
         ("gateway", "GATEWAY_NODES", "http://a/;http://b/"),
-        ("gateway", "GATEWAY_NODES", "http://a:8545 b:8545"),
         ("gateway", "HISTORY_URL", "http://a/ http://b/"),
         ("gateway", "OUTBOUND_PROXY", "http://ann:se/cret@proxy"),
     ] {
@@ -350,9 +349,51 @@ async fn urls_that_cannot_be_told_apart_are_refused_under_the_name_of_their_sett
         home.set(name, value);
 
         let check = format!("config check --role {role}");
-        let ended = home
-            .fail(&check, 2, &[&format!("{name}="), "expected"])
-            .await;
+        let ended = home.fail(&check, 2, &[name, "expected"]).await;
         assert!(!ended.stderr.contains("cret"), "{ended:#?}");
+    }
+}
+
+#[tokio::test]
+async fn one_bad_entry_among_good_ones_is_a_warning_and_alone_a_fault() {
+    let issued = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    let whole = issued.cert.pem();
+    let lines: Vec<&str> = whole.lines().collect();
+    let incomplete = [&lines[..2], &lines[3..]].concat().join("\n") + "\n";
+
+    let home = Home::new();
+    home.write("key.pem", &issued.key_pair.serialize_pem());
+    home.write("mixed.pem", &format!("{whole}{incomplete}"));
+    home.write("bad.pem", &incomplete);
+    let second_certificate = format!("line {} is incomplete", lines.len() + 1);
+
+    for (name, mixed, bad, warning) in [
+        ("CA_FILE", "mixed.pem", "bad.pem", &*second_certificate),
+        (
+            "TLS_CERT_FILE",
+            "mixed.pem\nTLS_KEY_FILE=key.pem",
+            "bad.pem\nTLS_KEY_FILE=key.pem",
+            &*second_certificate,
+        ),
+        (
+            "GATEWAY_NODES",
+            "http://a,n:secret@b:8545",
+            "n:secret@b:8545",
+            "entry 2",
+        ),
+    ] {
+        let check = "config check --role gateway --config a.env";
+
+        home.write("a.env", &format!("{name}={mixed}"));
+        let warnings = home.json(check).await["warnings"].to_string();
+        assert!(
+            warnings.contains(name) && warnings.contains(warning),
+            "{warnings}"
+        );
+        assert!(!warnings.contains("secret"), "{warnings}");
+
+        home.write("a.env", &format!("{name}={bad}"));
+        let refused = home.fail(check, 2, &[name]).await;
+        assert!(!refused.stderr.contains("secret"), "{refused:#?}");
     }
 }

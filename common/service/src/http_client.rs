@@ -31,7 +31,8 @@ use rustls::{
 use sha2::{Digest, Sha256};
 
 use crate::{
-    dns, pem,
+    dns,
+    pem::Bundle,
     tls::{CertificateFault, fields, provider, read_pair},
     user_file,
 };
@@ -84,13 +85,17 @@ impl fmt::Debug for Trust {
     }
 }
 
-fn in_ssl_cert_file() -> Option<Vec<CertificateDer<'static>>> {
-    // A pipe has been read already, and a second read could wait for ever.
-    let path = Some(PathBuf::from(env::var_os("SSL_CERT_FILE")?)).filter(|path| path.is_file())?;
+/// Returns the usable certificates of a CA file, and logs the others.
+fn usable(bundle: Bundle, path: &Path) -> Vec<CertificateDer<'static>> {
+    for skipped in &bundle.skipped {
+        tracing::warn!("{}: a CA is not trusted: {skipped}", path.display());
+    }
+    bundle.certificates
+}
 
-    pem::certificates(&user_file::read(&path).ok()?, &path)
-        .inspect_err(|fault| tracing::warn!("SSL_CERT_FILE: {fault}"))
-        .ok()
+fn in_ssl_cert_file() -> Vec<CertificateDer<'static>> {
+    let path = PathBuf::from(env::var_os("SSL_CERT_FILE").unwrap_or_default());
+    usable(Bundle::read_again(&path), &path)
 }
 
 fn system() -> Arc<RootCertStore> {
@@ -99,7 +104,7 @@ fn system() -> Arc<RootCertStore> {
         let mut roots = RootCertStore::empty();
         let mut found = rustls_native_certs::load_native_certs();
         // That library skips the certificates of a joined file that do not begin a line.
-        for certificate in in_ssl_cert_file().unwrap_or_default() {
+        for certificate in in_ssl_cert_file() {
             if !found.certs.contains(&certificate) {
                 found.certs.push(certificate);
             }
@@ -153,13 +158,21 @@ impl Trust {
             path: path.to_owned(),
             source,
         })?;
+        let bundle = Bundle::parse(&text);
+        let first_skipped = bundle.skipped.first().copied();
+
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(pem::certificates(&text, path)?);
+        roots.add_parsable_certificates(usable(bundle, path));
         if !roots.is_empty() {
             return Ok(Self::Authorities(Arc::new(roots)));
         }
-        let hash = hash_in(&text).ok_or_else(|| CertificateFault::NoCertificate {
-            path: path.to_owned(),
+
+        let hash = hash_in(&text).ok_or_else(|| {
+            let path = path.to_owned();
+            match first_skipped {
+                Some(certificate) => CertificateFault::Damaged { path, certificate },
+                None => CertificateFault::NoCertificate { path },
+            }
         })?;
         Ok(Self::Registry(Arc::new(move || Some(hash))))
     }

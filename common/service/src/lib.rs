@@ -20,7 +20,7 @@
 //! | [`password`] | passwords in files |
 //! | [`origins`] | which web pages may call a server |
 //! | [`outbound`] | the proxy for calls to upstreams and old nodes |
-//! | `pem` | certificates and keys in files that people have joined |
+//! | [`pem`] | certificates and keys in files that people have joined |
 //! | [`tls`] | certificates and handshakes of servers |
 //! | [`prefer`] | short answers for clients that poll |
 //! | [`proc_fs`] | what Linux reports about processes |
@@ -50,7 +50,7 @@ pub mod origins;
 pub mod outbound;
 pub mod panics;
 pub mod password;
-mod pem;
+pub mod pem;
 pub mod prefer;
 pub mod proc_fs;
 pub mod registry_urls;

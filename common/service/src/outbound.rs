@@ -82,9 +82,12 @@ impl Outbound {
         let is_set = |name: &&str| env::var_os(name).is_some_and(|text| !text.is_empty());
         let conventional = CONVENTIONAL_VARIABLES.into_iter().find(is_set);
 
+        // Windows and Java write a domain as `*.corp.example`, which the client would never match.
+        let exceptions = value::comma_separated(no_proxy.unwrap_or_default()).replace("*.", ".");
+
         Self {
             ignored_variable: conventional.filter(|_| proxy.is_none()),
-            exceptions: value::comma_separated(no_proxy.unwrap_or_default()),
+            exceptions,
             proxy,
         }
     }

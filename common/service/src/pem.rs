@@ -3,6 +3,8 @@
 //! The parser of rustls wants each boundary at the start of a line, and skips any other in silence. `cat` puts a boundary
 //! elsewhere if a file lacks its last line end or has a byte order mark, and YAML indents it. So each section is cut out
 //! first, and parsed alone. Text between sections is ignored, and so is a section that is commented out with `#`.
+//!
+//! A certificate that cannot be used is reported, and does not affect the others: a bundle often has one that nobody needs.
 
 use std::path::Path;
 
@@ -10,24 +12,122 @@ use der::{AnyRef, Decode};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use zeroize::Zeroizing;
 
-use crate::tls::CertificateFault;
+use crate::user_file;
 
 const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
 const DASHES: &str = "-----";
+const CERTIFICATE: &str = "CERTIFICATE";
 /// What the dashes of a boundary decode to where a file in UTF-8 was joined with one in UTF-16, in either order.
 const DASHES_IN_OTHER_ENCODING: [&str; 2] = ["\u{2d2d}\u{2d2d}", "-\0-\0-\0"];
+
+/// Why a certificate in a file cannot be used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PemFlaw {
+    /// It lacks its second boundary, or is no Base64.
+    #[error("is cut short or damaged; copy it again, or remove it")]
+    Undecodable,
+    /// Its length contradicts its DER header, as when a line was lost.
+    #[error("is incomplete; copy it again, or remove it")]
+    WrongLength,
+    /// Text precedes its first boundary. That disables it for other programs, so trusting it could undo a revocation.
+    #[error("has text before its BEGIN; start a new line there, or remove it")]
+    TextBeforeBoundary,
+    /// It has a label such as `TRUSTED CERTIFICATE`.
+    #[error("is not labelled BEGIN CERTIFICATE; convert it with `openssl x509`")]
+    OtherLabel,
+    /// It is in UTF-16 and the file in UTF-8, or the reverse.
+    #[error("has another encoding than the file; save each part as UTF-8, and join them again")]
+    OtherEncoding,
+}
+
+/// A certificate in a file that cannot be used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the certificate in line {line} {flaw}")]
+pub struct SkippedCertificate {
+    /// Number of its first line, from 1.
+    pub line: usize,
+    /// The cause.
+    pub flaw: PemFlaw,
+}
+
+/// The certificates of a file, in their order.
+#[derive(Debug, Default)]
+pub(crate) struct Bundle {
+    pub(crate) certificates: Vec<CertificateDer<'static>>,
+    pub(crate) skipped: Vec<SkippedCertificate>,
+}
+
+impl Bundle {
+    pub(crate) fn parse(text: &str) -> Self {
+        let skipped_at = |offset: usize, flaw| SkippedCertificate {
+            line: text[..offset].split('\n').count(),
+            flaw,
+        };
+
+        let mut bundle = Self::default();
+        for section in sections(text).filter(|section| section.label.ends_with(CERTIFICATE)) {
+            match section.certificate() {
+                Ok(certificate) => bundle.certificates.push(certificate),
+                Err(flaw) => bundle.skipped.push(skipped_at(section.offset, flaw)),
+            }
+        }
+
+        let in_other_encoding = DASHES_IN_OTHER_ENCODING
+            .iter()
+            .find_map(|dashes| text.find(dashes));
+        if let Some(offset) = in_other_encoding {
+            let skipped = skipped_at(offset, PemFlaw::OtherEncoding);
+            bundle.skipped.push(skipped);
+        }
+        bundle
+    }
+
+    /// Reads a file beside its main reader, who reports if it is unreadable.
+    pub(crate) fn read_again(path: &Path) -> Self {
+        // A pipe can be read only once.
+        let text = path.is_file().then(|| user_file::read(path).ok());
+        Self::parse(&text.flatten().unwrap_or_default())
+    }
+}
+
+/// Returns the certificates in a file that its readers leave out.
+pub fn skipped_certificates(path: &Path) -> Vec<SkippedCertificate> {
+    Bundle::read_again(path).skipped
+}
+
+/// Returns the first private key in a text.
+pub(crate) fn private_key(text: &str) -> Option<PrivateKeyDer<'static>> {
+    sections(text)
+        .filter(|section| !section.follows_text)
+        .find_map(|section| section.parse())
+}
 
 /// The text between two boundaries.
 struct Section<'a> {
     /// Position of its first boundary in the file, bytes.
     offset: usize,
+    /// Whether anything visible but another section precedes that boundary in its line.
+    follows_text: bool,
     label: &'a str,
     /// `None` if the second boundary is missing.
     base64: Option<&'a str>,
 }
 
 impl Section<'_> {
+    fn certificate(&self) -> Result<CertificateDer<'static>, PemFlaw> {
+        if self.follows_text {
+            return Err(PemFlaw::TextBeforeBoundary);
+        }
+        if self.label != CERTIFICATE {
+            return Err(PemFlaw::OtherLabel);
+        }
+
+        let certificate: CertificateDer<'static> = self.parse().ok_or(PemFlaw::Undecodable)?;
+        AnyRef::from_der(&certificate).map_err(|_| PemFlaw::WrongLength)?;
+        Ok(certificate)
+    }
+
     fn parse<T: PemObject>(&self) -> Option<T> {
         let label = self.label;
         let base64: Zeroizing<String> = Zeroizing::new(self.base64?.split_whitespace().collect());
@@ -41,9 +141,12 @@ impl Section<'_> {
 }
 
 fn sections(text: &str) -> impl Iterator<Item = Section<'_>> {
-    text.match_indices(BEGIN).filter_map(|(offset, _)| {
+    let is_invisible = |c: char| c.is_whitespace() || c == '\u{feff}';
+
+    text.match_indices(BEGIN).filter_map(move |(offset, _)| {
         let line_start = text[..offset].rsplit('\n').next()?;
-        if line_start.trim_start().starts_with('#') {
+        let line_start = line_start.trim_matches(is_invisible);
+        if line_start.starts_with('#') {
             return None;
         }
 
@@ -53,49 +156,11 @@ fn sections(text: &str) -> impl Iterator<Item = Section<'_>> {
 
         Some(Section {
             offset,
+            follows_text: !line_start.is_empty() && !line_start.ends_with(DASHES),
             label,
             base64: rest.split_once(END).map(|(base64, _)| base64),
         })
     })
-}
-
-/// Returns the certificates in the `text` of the file at `path`, in their order. There may be none.
-///
-/// # Errors
-/// When one is damaged. Skipping it would show only later, as a server that is not trusted.
-pub(crate) fn certificates(
-    text: &str,
-    path: &Path,
-) -> Result<Vec<CertificateDer<'static>>, CertificateFault> {
-    let mixes_encodings = DASHES_IN_OTHER_ENCODING
-        .iter()
-        .any(|dashes| text.contains(dashes));
-    if mixes_encodings {
-        let path = path.to_owned();
-        return Err(CertificateFault::MixedEncodings { path });
-    }
-
-    let parse = |section: Section<'_>| {
-        // Base64 that has lost a line still decodes, but then contradicts the length in its DER header.
-        let whole = section
-            .parse::<CertificateDer<'static>>()
-            .filter(|certificate| AnyRef::from_der(certificate).is_ok());
-
-        whole.ok_or_else(|| CertificateFault::Damaged {
-            path: path.to_owned(),
-            line: text[..section.offset].split('\n').count(),
-        })
-    };
-
-    sections(text)
-        .filter(|section| section.label == "CERTIFICATE")
-        .map(parse)
-        .collect()
-}
-
-/// Returns the first private key in a text.
-pub(crate) fn private_key(text: &str) -> Option<PrivateKeyDer<'static>> {
-    sections(text).find_map(|section| section.parse())
 }
 
 #[cfg(test)]

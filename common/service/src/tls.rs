@@ -23,6 +23,7 @@ use parking_lot::{Mutex, RwLock};
 use rustls::{
     AlertDescription, PeerIncompatible, ServerConfig,
     crypto::{CryptoProvider, ring},
+    pki_types::CertificateDer,
     server::{ClientHello, ResolvesServerCert},
     sign::CertifiedKey,
 };
@@ -34,7 +35,11 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use zeroize::Zeroizing;
 
 pub use self::expiry::Expiry;
-use crate::{http_server::ClientStream, pem, telemetry::LogThrottle};
+use crate::{
+    http_server::ClientStream,
+    pem::{self, Bundle, PemFlaw, SkippedCertificate},
+    telemetry::LogThrottle,
+};
 
 /// Interval at which a certificate is loaded again: soon after a tool has renewed them, and far from any load.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
@@ -77,19 +82,13 @@ pub enum CertificateFault {
         /// The file.
         path: PathBuf,
     },
-    /// One certificate of a file cannot be decoded.
-    #[error("{}: the certificate that begins in line {line} is incomplete or damaged; copy it again, or remove it", path.display())]
+    /// A file cannot be used without a certificate that has a flaw.
+    #[error("{}: {certificate}", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// Number of the line, from 1.
-        line: usize,
-    },
-    /// A file was joined from files in UTF-8 and in UTF-16.
-    #[error("{}: it mixes UTF-8 and UTF-16; save each part as UTF-8, and join them again", path.display())]
-    MixedEncodings {
-        /// The file.
-        path: PathBuf,
+        /// Which one, and its flaw.
+        certificate: SkippedCertificate,
     },
     /// A file holds no key.
     #[error("{}: no private key in it; expected PEM without a password", path.display())]
@@ -319,7 +318,29 @@ fn read(path: &Path) -> Result<Zeroizing<String>, CertificateFault> {
 }
 
 pub(crate) fn read_pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, CertificateFault> {
-    let chain = pem::certificates(&read(certificate)?, certificate)?;
+    let Bundle {
+        certificates,
+        skipped,
+    } = Bundle::parse(&read(certificate)?);
+    let blame = |skipped: &SkippedCertificate| CertificateFault::Damaged {
+        path: certificate.to_owned(),
+        certificate: *skipped,
+    };
+
+    // A file that is still being written must not replace the chain in use.
+    if let Some(cut) = skipped.iter().find(|one| one.flaw == PemFlaw::Undecodable) {
+        return Err(blame(cut));
+    }
+
+    // Without the server's own certificate, the key would seem to be the wrong one.
+    pair(certificates, certificate, key).map_err(|fault| skipped.first().map_or(fault, blame))
+}
+
+fn pair(
+    chain: Vec<CertificateDer<'static>>,
+    certificate: &Path,
+    key: &Path,
+) -> Result<CertifiedKey, CertificateFault> {
     if chain.is_empty() {
         let path = certificate.to_owned();
         return Err(CertificateFault::NoCertificate { path });

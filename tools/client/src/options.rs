@@ -15,6 +15,7 @@ use axolotl_service::{
     bearer::{BearerToken, NoToken},
     http_client::{Trust, is_loopback},
     http_url,
+    pem::skipped_certificates,
     registry_urls::{InvalidUrl, RegistryUrls},
     rpc_access::{Unauthorized, read_client_token, read_plain_token},
     url_secrets, user_file,
@@ -24,7 +25,7 @@ use clap::Args;
 
 use super::{
     json_rpc::RpcError,
-    output::Usage,
+    output::{self, Usage},
     registry::{DEFAULT_REGISTRY_URL, RegistryClient},
     wallet::{Wallet, read_address},
 };
@@ -237,7 +238,7 @@ impl RegistryArgs {
             .as_deref()
             .filter(|file| has_tls && !file.as_os_str().is_empty())
         {
-            Some(file) => Trust::from_file(file, ca_hash_in).context("--ca")?,
+            Some(file) => read_ca_file(file)?,
             None => Trust::System,
         };
         let token = match (token, &self.read_token_file) {
@@ -281,6 +282,15 @@ impl WalletArgs {
             read => read,
         }
     }
+}
+
+/// Reads the file of `--ca`, and warns of the certificates in it that cannot be used.
+fn read_ca_file(file: &Path) -> anyhow::Result<Trust> {
+    let trust = Trust::from_file(file, ca_hash_in).context("--ca")?;
+    for skipped in skipped_certificates(file) {
+        output::note(&format!("warning: --ca cannot be used in full: {skipped}"));
+    }
+    Ok(trust)
 }
 
 /// Checks whether this program can use `url`.

@@ -17,7 +17,7 @@ use axolotl_settings::{Launcher, Plan, Role, SettingsFile, Sources};
 use clap::Args;
 
 use super::{docker::network, home::Home};
-use crate::settings::{Settings, methods};
+use crate::settings::{Settings, entries};
 
 /// Files with the path of the settings file, its copy, and the names of the last start's security settings.
 pub(crate) const REMEMBERED: [&str; 3] = ["config.path", "config.copy", "config.protection"];
@@ -187,8 +187,8 @@ impl SiteArgs {
             found.map_or(path.to_owned(), |file| file.to_string_lossy().into_owned())
         });
         plan.anchor_directories(&here);
-        let unknown = methods::unknown(&[plan.of(Role::Node), plan.of(Role::Gateway)]);
-        plan.findings.extend(unknown);
+        let ineffective = entries::ineffective(&Role::SERVICES.map(|role| plan.of(role)));
+        plan.findings.extend(ineffective);
         Ok(plan)
     }
 }

@@ -31,13 +31,14 @@ fn anything_but_one_http_proxy_is_refused() {
 
 #[test]
 fn only_hosts_outside_no_proxy_are_called_through_the_proxy() {
-    let exceptions = "corp.example 10.0.0.0/8,\n::1,";
+    let exceptions = "corp.example *.lan 10.0.0.0/8,\n::1,";
     let outbound = Outbound::new("proxy:3128".parse().ok(), Some(exceptions));
 
     for (url, uses_proxy) in [
         ("https://rpc.acme.example:8545/key", true),
         ("http://name:secret@11.0.0.1", true),
         ("https://rpc.corp.example", false),
+        ("https://rpc.lan", false),
         ("http://10.1.2.3:8545", false),
         ("http://[::1]:8545", false),
     ] {

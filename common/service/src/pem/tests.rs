@@ -3,8 +3,11 @@
 use super::*;
 use crate::tls::tests::Authority;
 
-fn read(text: &str) -> Result<Vec<CertificateDer<'static>>, CertificateFault> {
-    certificates(text, Path::new("ca.pem"))
+/// Returns the certificates of a text in which none is skipped.
+fn read(text: &str) -> Vec<CertificateDer<'static>> {
+    let bundle = Bundle::parse(text);
+    assert_eq!(bundle.skipped, [], "{text}");
+    bundle.certificates
 }
 
 #[test]
@@ -20,12 +23,11 @@ fn both_certificates_are_read_however_they_were_joined() {
         format!("{first}\u{feff}{second}"),
         format!("{}\u{feff}{}", first.trim_end(), second.trim_end()),
         format!("# Acme\n{first}\nsubject=CN = Birch\n{second}Regards"),
-        format!("{first}a join token{second}"),
         clean.replace('\n', "\r\n"),
         clean.replace('\n', "\n    "),
         clean.replace('\n', " "),
     ] {
-        assert_eq!(read(&text).unwrap(), expected, "{text}");
+        assert_eq!(read(&text), expected, "{text}");
     }
 }
 
@@ -36,30 +38,43 @@ fn a_certificate_that_is_commented_out_is_not_trusted() {
 
     for comment in [retired.clone(), retired.trim_end().replace('\n', "\n# ")] {
         let text = format!("# {comment}\n{}", current.pem());
-        assert_eq!(read(&text).unwrap(), [current.der().clone()], "{text}");
+        assert_eq!(read(&text), [current.der().clone()], "{text}");
     }
 }
 
 #[test]
-fn a_damaged_certificate_among_whole_ones_is_refused_with_its_line() {
-    let whole = Authority::new().certificate.pem();
+fn a_flawed_certificate_is_skipped_with_its_line_and_its_neighbours_are_read() {
+    let certificate = Authority::new().certificate;
+    let whole = certificate.pem();
     let lines: Vec<&str> = whole.lines().collect();
 
-    for damaged in [
-        lines[..3].join("\n"),
-        [&lines[..2], &lines[3..]].concat().join("\n"),
-        lines.join("\n> "),
+    for (flawed, flaw) in [
+        (lines[..3].join("\n"), PemFlaw::Undecodable),
+        (lines.join("\n> "), PemFlaw::Undecodable),
+        (
+            [&lines[..2], &lines[3..]].concat().join("\n"),
+            PemFlaw::WrongLength,
+        ),
+        (format!("REVOKED {whole}"), PemFlaw::TextBeforeBoundary),
+        (
+            whole.replace(" CERTIFICATE", " TRUSTED CERTIFICATE"),
+            PemFlaw::OtherLabel,
+        ),
     ] {
-        let fault = read(&format!("{whole}{damaged}\n{whole}")).unwrap_err();
-        assert!(
-            matches!(fault, CertificateFault::Damaged { line, .. } if line == lines.len() + 1),
-            "{damaged}: {fault}"
+        let bundle = Bundle::parse(&format!("{whole}{flawed}\n{whole}"));
+
+        let line = lines.len() + 1;
+        assert_eq!(
+            bundle.skipped,
+            [SkippedCertificate { line, flaw }],
+            "{flawed}"
         );
+        assert_eq!(bundle.certificates, vec![certificate.der().clone(); 2]);
     }
 }
 
 #[test]
-fn files_in_two_encodings_are_refused_in_either_order() {
+fn a_certificate_in_another_encoding_is_reported_in_either_order() {
     let pem = Authority::new().certificate.pem();
     let utf16 = Vec::from_iter(pem.encode_utf16().flat_map(u16::to_le_bytes));
 
@@ -67,12 +82,14 @@ fn files_in_two_encodings_are_refused_in_either_order() {
         [&[0xff, 0xfe], &utf16[..], pem.as_bytes()].concat(),
         [pem.as_bytes(), &utf16[..]].concat(),
     ] {
-        let text = crate::user_file::read_from(&bytes[..], 1 << 20).unwrap();
-        let fault = read(&text).unwrap_err();
-        assert!(
-            matches!(fault, CertificateFault::MixedEncodings { .. }),
-            "{fault}"
-        );
+        let bundle = Bundle::parse(&user_file::read_from(&bytes[..], 1 << 20).unwrap());
+
+        let skipped = SkippedCertificate {
+            line: pem.lines().count() + 1,
+            flaw: PemFlaw::OtherEncoding,
+        };
+        assert_eq!(bundle.skipped, [skipped]);
+        assert_eq!(bundle.certificates.len(), 1);
     }
 }
 
@@ -87,5 +104,5 @@ fn a_key_is_found_directly_behind_its_certificate() {
         private_key(&text).unwrap().secret_der(),
         key.serialize_der()
     );
-    assert_eq!(read(&text).unwrap(), [certificate.der().clone()]);
+    assert_eq!(read(&text), [certificate.der().clone()]);
 }

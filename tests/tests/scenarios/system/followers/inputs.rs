@@ -2,12 +2,14 @@
 
 use std::fs;
 
+use anyhow::ensure;
 use axolotl_tests::{followers::Credentials, ports::free_port};
 
 use super::{access::follower_of, start_chain, start_tls_gateway};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_trusts_the_second_of_two_joined_ca_files() -> anyhow::Result<()> {
+async fn a_follower_trusts_the_last_of_joined_ca_files_and_warns_of_a_damaged_one()
+-> anyhow::Result<()> {
     let mut cluster = start_chain(1).await?;
     let credentials = Credentials::create(&cluster)?;
     let port = start_tls_gateway(&mut cluster, &credentials).await?;
@@ -15,9 +17,11 @@ async fn a_follower_trusts_the_second_of_two_joined_ca_files() -> anyhow::Result
     let other = rcgen::generate_simple_self_signed(["other.example".to_owned()])?;
     let own = fs::read_to_string(credentials.certificate())?.replace('\n', "\r\n");
     let bundle = cluster.home().join("both.pem");
+    let other = other.cert.pem();
+    let cut_short = &other[..other.len() / 2];
     fs::write(
         &bundle,
-        format!("{}\u{feff}{own}", other.cert.pem().trim_end()),
+        format!("{cut_short}\n{}\u{feff}{own}", other.trim_end()),
     )?;
 
     for setting in ["FOLLOW_CA_FILE", "SSL_CERT_FILE"] {
@@ -27,6 +31,12 @@ async fn a_follower_trusts_the_second_of_two_joined_ca_files() -> anyhow::Result
         follower.wait_ready().await?;
         follower.stop().await?;
     }
+
+    let log = cluster.log("follower")?;
+    ensure!(
+        log.contains("the certificate in line 1 is cut short"),
+        "{log}"
+    );
     cluster.finish().await
 }
 
@@ -41,7 +51,7 @@ async fn urls_that_spaces_or_line_ends_separate_are_each_used() -> anyhow::Resul
         .start_gateway_with(free_port()?, &[("REGISTRY_URL", &registries)])
         .await?;
 
-    let nodes = format!("{closed}\r\n{},", node.url());
+    let nodes = format!("{closed}\r\nmistyped:8545 {},", node.url());
     let settings = [("REGISTRY_URL", ""), ("GATEWAY_NODES", &nodes)];
     let gateway = cluster.start_gateway_with(free_port()?, &settings).await?;
 

@@ -203,7 +203,8 @@ async fn a_follower_tunnels_to_an_https_upstream_and_blames_a_proxy_that_refuses
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_of_an_http_upstream_uses_the_proxy_only_when_told_to() -> anyhow::Result<()> {
+async fn a_follower_of_an_http_upstream_uses_only_outbound_proxy_and_respects_no_proxy()
+-> anyhow::Result<()> {
     let mut cluster = start_chain(1).await?;
     let node = cluster.rpc("node1")?;
     let proxy = ForwardProxy::start(port_of(node.url())?).await?;
