@@ -17,6 +17,7 @@ use anyhow::Context;
 use axolotl_allocator as _;
 use axolotl_client::output::{self, Closed, Usage};
 use axolotl_common::error_chain;
+use axolotl_service::http_client;
 use axolotl_settings::{Faults, Line, Role, Sources, marks::Input};
 use axolotl_tools::settings::report;
 use clap::FromArgMatches;
@@ -35,6 +36,9 @@ fn main() -> ExitCode {
 fn run() -> anyhow::Result<ExitCode> {
     if settings::is_in_compose() {
         privileges::drop_root().context("giving up root")?;
+    }
+    if let Some(path) = std::env::var_os("SSL_CERT_FILE") {
+        http_client::set_system_bundle(path.into());
     }
     let arguments: Vec<OsString> = std::env::args_os().collect();
     let is_registry = arguments

@@ -302,7 +302,8 @@ impl Service for GatewayArgs {
             nodes,
             history: self.history_url.map(|url| HistoryConfig {
                 url,
-                outbound: Outbound::new(self.outbound_proxy, self.no_proxy.as_deref()),
+                outbound: Outbound::new(self.outbound_proxy, self.no_proxy.as_deref())
+                    .with_environment(|name| sources.variable(name).is_some()),
                 max_answer_bytes: usize::from(self.rpc_max_answer_mib) << 20,
                 max_logs: self.rpc_max_logs.unwrap_or(usize::MAX),
             }),

@@ -384,7 +384,7 @@ impl Service for NodeArgs {
             .collect()
     }
 
-    fn validate(self, _: &Sources, faults: &mut Faults) -> Option<Config> {
+    fn validate(self, sources: &Sources, faults: &mut Faults) -> Option<Config> {
         faults.distinct_ports(&[
             ("PORT", self.port),
             ("HTTP_PORT", self.http_port),
@@ -411,7 +411,7 @@ impl Service for NodeArgs {
             || is_follower.then(|| FOLLOWER_LABEL.parse().expect("it is a valid label"));
         Some(Config {
             serves_followers: self.follow.serve_followers.or(is_follower.then_some(true)),
-            follow: self.follow.settings(faults),
+            follow: self.follow.settings(sources, faults),
             node_id: self.node_id.or_else(default_label),
             is_leader: self.is_leader,
             p2p: SocketAddr::new(bind, self.port),

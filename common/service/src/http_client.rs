@@ -7,7 +7,6 @@
 mod tests;
 
 use std::{
-    env,
     error::Error,
     fmt, io,
     net::IpAddr,
@@ -93,9 +92,17 @@ fn usable(bundle: Bundle, path: &Path) -> Vec<CertificateDer<'static>> {
     bundle.certificates
 }
 
-fn in_ssl_cert_file() -> Vec<CertificateDer<'static>> {
-    let path = PathBuf::from(env::var_os("SSL_CERT_FILE").unwrap_or_default());
-    usable(Bundle::read_again(&path), &path)
+/// The value of `SSL_CERT_FILE`, which holds for every client of the process.
+static SYSTEM_BUNDLE: OnceLock<PathBuf> = OnceLock::new();
+
+/// Names the file of `SSL_CERT_FILE`, so that [`Trust::System`] reads it as any other CA file. Call it before the first handshake.
+pub fn set_system_bundle(path: PathBuf) {
+    SYSTEM_BUNDLE.get_or_init(|| path);
+}
+
+fn in_system_bundle() -> Vec<CertificateDer<'static>> {
+    let path = SYSTEM_BUNDLE.get();
+    path.map_or_else(Vec::new, |path| usable(Bundle::read_again(path), path))
 }
 
 fn system() -> Arc<RootCertStore> {
@@ -104,7 +111,7 @@ fn system() -> Arc<RootCertStore> {
         let mut roots = RootCertStore::empty();
         let mut found = rustls_native_certs::load_native_certs();
         // That library skips the certificates of a joined file that do not begin a line.
-        for certificate in in_ssl_cert_file() {
+        for certificate in in_system_bundle() {
             if !found.certs.contains(&certificate) {
                 found.certs.push(certificate);
             }

@@ -6,7 +6,7 @@
 //! `HTTPS_PROXY` is only mentioned in errors. Machines and the Compose file set it for other traffic, so honouring it would
 //! reroute deployments that work.
 
-use std::{env, fmt, str::FromStr};
+use std::{fmt, str::FromStr};
 
 use hyper_util::client::proxy::matcher::Matcher;
 use reqwest::{ClientBuilder, NoProxy, Proxy, StatusCode, Url};
@@ -38,8 +38,9 @@ impl FromStr for ProxyUrl {
 
     fn from_str(text: &str) -> Result<Self, InvalidProxy> {
         // As for curl, the scheme is optional, so that the value of HTTPS_PROXY can be copied.
-        let scheme = if text.contains("://") { "" } else { "http://" };
-        let url = http_url::parse(&format!("{scheme}{}", text.trim())).ok_or(InvalidProxy)?;
+        let text = text.trim();
+        let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
+        let url = http_url::parse(&format!("{scheme}://{rest}")).ok_or(InvalidProxy)?;
 
         // Anything behind the host is usually the rest of a password, whose beginning would be shown as the host.
         let ends_with_host = url.path() == "/" && url.query().is_none() && url.fragment().is_none();
@@ -79,17 +80,23 @@ pub struct Outbound {
 impl Outbound {
     /// Takes the values of `OUTBOUND_PROXY` and `NO_PROXY`.
     pub fn new(proxy: Option<ProxyUrl>, no_proxy: Option<&str>) -> Self {
-        let is_set = |name: &&str| env::var_os(name).is_some_and(|text| !text.is_empty());
-        let conventional = CONVENTIONAL_VARIABLES.into_iter().find(is_set);
-
         // Windows and Java write a domain as `*.corp.example`, which the client would never match.
         let exceptions = value::comma_separated(no_proxy.unwrap_or_default()).replace("*.", ".");
 
         Self {
-            ignored_variable: conventional.filter(|_| proxy.is_none()),
-            exceptions,
             proxy,
+            exceptions,
+            ignored_variable: None,
         }
+    }
+
+    /// Makes errors say that a variable such as `HTTPS_PROXY` is ignored, if one is set and there is no proxy.
+    #[must_use]
+    pub fn with_environment(mut self, is_set: impl Fn(&str) -> bool) -> Self {
+        if self.proxy.is_none() {
+            self.ignored_variable = CONVENTIONAL_VARIABLES.into_iter().find(|name| is_set(name));
+        }
+        self
     }
 
     /// Makes a client use this proxy, and none from the environment.

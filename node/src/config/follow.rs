@@ -13,7 +13,7 @@ use axolotl_service::{
     url_secrets,
 };
 use axolotl_settings::{
-    Faults,
+    Faults, Sources,
     marks::{Input, Managed, Secret, Security},
     value,
 };
@@ -115,7 +115,7 @@ impl FollowArgs {
     }
 
     /// Returns the settings of a follower; `None` for any other node.
-    pub(super) fn settings(self, faults: &mut Faults) -> Option<FollowSettings> {
+    pub(super) fn settings(self, sources: &Sources, faults: &mut Faults) -> Option<FollowSettings> {
         let mut upstreams = Vec::new();
         for url in self.follow {
             if !upstreams.contains(&url) {
@@ -152,7 +152,8 @@ impl FollowArgs {
             trust,
             history_url: self.history_url,
             receipt_delay: self.receipt_delay,
-            outbound: Outbound::new(self.outbound_proxy, self.no_proxy.as_deref()),
+            outbound: Outbound::new(self.outbound_proxy, self.no_proxy.as_deref())
+                .with_environment(|name| sources.variable(name).is_some()),
         })
     }
 }

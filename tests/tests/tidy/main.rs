@@ -43,7 +43,13 @@ const ONLY_IN: [(&str, &[&str]); 14] = [
     ),
     ("bft", &["node/consensus/src/context"]),
     ("bft_types", &["node/consensus/src/context"]),
-    ("hyper_util", &["common/service/src/http_server"]),
+    (
+        "hyper_util",
+        &[
+            "common/service/src/http_server",
+            "common/service/src/outbound",
+        ],
+    ),
     ("libp2p", &["node/network/src", "tests/src/rogue"]),
     ("object_store", &["tools/archive/src"]),
     (
