@@ -2,7 +2,7 @@
 
 use std::{
     fmt,
-    net::{IpAddr, Ipv4Addr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
 };
 
 /// The header in which a sender names its client. The farthest address comes first.
@@ -115,7 +115,9 @@ fn parse_hop(entry: &[u8]) -> Option<IpAddr> {
         return Some(UNNAMED);
     }
 
-    let address: IpAddr = text.parse().ok()?;
+    // Some load balancers add the client's port.
+    let with_port = |_| text.parse().map(|socket: SocketAddr| socket.ip());
+    let address: IpAddr = text.parse().or_else(with_port).ok()?;
     Some(address.to_canonical())
 }
 
