@@ -4,8 +4,9 @@
 //! using it, because old answers are better than none, and `/readyz` stays green. But operators,
 //! load balancers and clients must be able to tell: by a warning, `/currentz` and `eth_syncing`.
 //!
-//! A node is *current* while it reports itself ready. Nodes judge that by the chain's own timing,
-//! so the pauses of an idle chain do not count against them.
+//! A node is *current* while it reports itself ready, and the gateway believes its head. Nodes
+//! judge their readiness by the chain's own timing, so the pauses of an idle chain do not count
+//! against them.
 
 use axolotl_common::head_mark::HeadMark;
 use axolotl_jsonrpc::source::sync_progress;
@@ -15,11 +16,10 @@ use crate::{call::Call, gateway::Gateway, relay::Route, reply::Reply, warnings::
 
 /// Returns whether a node is current, or was so recently that a failover may be under way.
 pub(crate) fn is_current(gateway: &Gateway) -> bool {
-    let nodes = gateway.relay.nodes.all();
-    let has_current_node = nodes.iter().any(|node| node.is_ready());
-    let had_current_node = nodes.iter().any(|node| node.was_ready());
+    let nodes = &gateway.relay.nodes;
+    let had_current_node = nodes.all().iter().any(|node| node.was_ready());
 
-    has_current_node || (had_current_node && !has_warned(gateway))
+    nodes.has_current() || (had_current_node && !has_warned(gateway))
 }
 
 /// The warning appears only once the time for a failover has passed.
@@ -28,7 +28,7 @@ fn has_warned(gateway: &Gateway) -> bool {
 }
 
 /// Returns the result of `eth_syncing` if the gateway lacks a current node. It cannot know how far
-/// the chain has got meanwhile, so its own head is also the highest block.
+/// the chain has got meanwhile, so the highest block is the highest one that a node has reported.
 pub(crate) fn stalled_progress(gateway: &Gateway) -> Option<Value> {
     if !has_warned(gateway) || is_current(gateway) {
         return None;
@@ -36,10 +36,12 @@ pub(crate) fn stalled_progress(gateway: &Gateway) -> Option<Value> {
 
     let relay = &gateway.relay;
     let origin = relay.client.origin().unwrap_or_default().height().0;
+    let current = relay.nodes.shown().height().max(origin);
+
     let nodes = relay.nodes.all();
-    let head = nodes.iter().map(|node| node.head().height()).max();
-    let head = head.unwrap_or(0).max(origin);
-    Some(sync_progress(origin, head, head))
+    let heads = nodes.iter().map(|node| node.head().height());
+    let highest = heads.fold(current, u64::max);
+    Some(sync_progress(origin, current, highest))
 }
 
 /// Answers `eth_syncing`, from a ready node if there is one.

@@ -261,11 +261,26 @@ impl Nodes {
         reviewed.is_none_or(is_near) || common_head(&self.callable()).is_none_or(is_near)
     }
 
+    /// Returns whether an answer that a node gives at this head may be shown to clients.
+    fn counts(&self, node: &Node, head: &HeadMark) -> bool {
+        self.is_credible(head) && !node.is_doubted.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a node is ready, and its head counts. If no second node confirms that head,
+    /// clients are answered by the others, however old their blocks are.
+    pub(crate) fn has_current(&self) -> bool {
+        self.all().iter().any(|node| {
+            // Copied, because `counts` locks the head of every node.
+            let head = *node.head();
+            node.is_ready() && self.counts(node, &head)
+        })
+    }
+
     /// Records the head of a node's answer, which counts if it is credible and the node is not doubted. Returns whether
     /// later reads are held to it.
     pub(crate) fn show(&self, node: &Node, head: HeadMark) -> bool {
         node.note_head(head);
-        let counts = self.is_credible(&head) && !node.is_doubted.load(Ordering::Relaxed);
+        let counts = self.counts(node, &head);
         let mut is_newer = false;
         self.shown.send_if_modified(|shown| {
             is_newer = head.is_newer_than(shown);
@@ -330,7 +345,10 @@ impl Nodes {
     }
 
     /// Returns the nodes that can be called, for a read at `seen` or later: those that are there already first, of these
-    /// observers, then the one with the fewest calls.
+    /// the ready ones, then observers, then the one with the fewest calls.
+    ///
+    /// `seen` rises only with the answers that clients get. A cut-off observer would therefore keep
+    /// all reads, at its last block, if readiness did not count.
     pub(crate) fn for_reads(&self, seen: &HeadMark) -> Vec<Arc<Node>> {
         let mut nodes = self.callable();
         if !nodes.is_empty() {
@@ -340,7 +358,7 @@ impl Nodes {
         nodes.sort_by_cached_key(|node| {
             let is_behind = !node.head().reaches(seen);
             let calls = node.calls.load(Ordering::Relaxed);
-            (is_behind, !node.place.is_observer, calls)
+            (is_behind, !node.is_ready(), !node.place.is_observer, calls)
         });
         nodes
     }
@@ -487,6 +505,39 @@ mod tests {
         assert_eq!(names(&nodes.for_reads(&head(8)))[2..], ["node4", "node1"]);
         all[1].set_address(None);
         assert_eq!(nodes.for_reads(&head(8)).len(), 3);
+    }
+
+    #[test]
+    fn a_cut_off_observer_gets_reads_last() {
+        let nodes = four();
+        for node in nodes.all().iter() {
+            node.set_ready(!node.place.is_observer);
+        }
+
+        assert_eq!(names(&nodes.for_reads(&head(7)))[3], "node3");
+    }
+
+    #[test]
+    fn a_ready_node_is_not_current_while_no_other_confirms_its_head() {
+        let nodes = four();
+        let all = nodes.all();
+        let begun = Instant::now();
+        assert!(!nodes.has_current());
+
+        all[0].set_ready(true);
+        nodes.show(&all[0], head(50));
+        nodes.review(begun);
+        assert!(nodes.has_current(), "others may still get there");
+
+        nodes.review(begun + CONFIRMATION_TIMEOUT);
+        assert!(!nodes.has_current(), "clients are back at block 7");
+
+        all[1].note_head(head(50));
+        nodes.review(begun + CONFIRMATION_TIMEOUT);
+        assert!(nodes.has_current());
+
+        all[0].note_head(head(50 + MAX_LAG + 1));
+        assert!(!nodes.has_current(), "too far ahead");
     }
 
     #[test]

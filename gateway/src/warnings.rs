@@ -44,7 +44,7 @@ pub(crate) enum Warning {
     )]
     NodeOfOtherChain { node: String, genesis: Hash },
     #[error(
-        "no node is ready, so answers may be out of date: the nodes are down, behind or cut off, or the chain is halted. Each node's /readyz names the cause"
+        "no node is ready, or no other confirms the head of the one that is, so answers may be out of date. Nodes are down, behind or cut off, or the chain is halted; each node's /readyz names the cause"
     )]
     NoCurrentNode,
     #[error(

@@ -195,14 +195,14 @@ impl Watch {
     }
 
     fn lacks_current_node(&self) -> bool {
-        let nodes = self.gateway.relay.nodes.all();
+        let nodes = &self.gateway.relay.nodes;
 
         // The registry reports on nodes that have not come up yet. A warning about them would
         // accompany every slow start of a chain.
         let has_come_up = |node: &Arc<Node>| node.was_ready() || node.address().is_some();
-        let awaits_start = self.named.is_empty() && !nodes.iter().any(has_come_up);
+        let awaits_start = self.named.is_empty() && !nodes.all().iter().any(has_come_up);
 
-        !awaits_start && !nodes.iter().any(|node| node.is_ready())
+        !awaits_start && !nodes.has_current()
     }
 
     /// Opens a feed for the cached list, once that is of the pinned chain: a list from before the genesis must never be late.

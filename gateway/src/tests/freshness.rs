@@ -44,3 +44,32 @@ async fn a_gateway_that_never_had_a_current_node_fails_the_probe_at_once() {
     let current = probe(&client, "/currentz").await;
     assert_eq!(current, StatusCode::SERVICE_UNAVAILABLE);
 }
+
+#[tokio::test]
+async fn reads_leave_a_cut_off_node_although_no_client_has_seen_a_newer_block() {
+    let cut_off = Node::start(5);
+    let current = Node::start(9);
+    cut_off.chain().is_alone = true;
+
+    let client = Client::before(&[&cut_off, &current]).await;
+
+    assert_eq!(client.call("eth_blockNumber", json!([])).await, "0x9");
+    assert_eq!(probe(&client, "/currentz").await, StatusCode::OK);
+}
+
+#[tokio::test]
+async fn a_gateway_that_answers_from_cut_off_nodes_beside_a_ready_one_is_stale() {
+    let nodes = [Node::start(5), Node::start(5), Node::start(900)];
+    for cut_off in &nodes[..2] {
+        cut_off.chain().is_alone = true;
+    }
+
+    let client = Client::before(&nodes.each_ref()).await;
+
+    until("the gateway is stale", || !is_current(&client.gateway)).await;
+    assert_eq!(client.call("eth_blockNumber", json!([])).await, "0x5");
+
+    let progress = client.call("eth_syncing", json!([])).await;
+    assert_eq!(progress["currentBlock"], "0x5");
+    assert_eq!(progress["highestBlock"], "0x384");
+}
